@@ -1,12 +1,13 @@
 """Tells whether something other than the built-in controllers keeps a cluster's workloads from becoming available."""
 
+import re
+from collections.abc import Collection, Iterator
+
 from kubesim.api import meta
-from kubesim.cluster.cluster import Cluster
-from kubesim.observe.listener import WriteListener
 from kubesim.testing.promises.admission import may_mutate, may_refuse
 from kubesim.testing.promises.at_rest import cluster_of
-from kubesim.testing.promises.state import DEPLOYMENTS, REPLICA_SETS, RESOURCES, Lister
-from kubesim.testing.promises.terms import has, is_active
+from kubesim.testing.promises.state import ATTACHMENTS, CLAIMS, DEPLOYMENTS, REPLICA_SETS, VOLUMES, Lister, controller_uid
+from kubesim.testing.promises.terms import condition, has, is_active
 from kubesim.types import Object
 
 WORKLOAD_CONTROLLERS = ("deployment-controller", "replicaset-controller", "node-lifecycle-controller", "serviceaccount-controller")
@@ -15,6 +16,8 @@ VOLUME_CONTROLLERS = (
     "persistentvolume-binder-controller",
 )  # fmt: skip
 BUILT_IN_FINALIZERS = {"foregroundDeletion", "orphan", "batch.kubernetes.io/job-tracking"}
+LOCAL_VOLUMES = {"configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"}
+REFUSAL = re.compile(r'webhook "|denied request: |(exceeded|failed|unknown for) quota: |serviceaccount "default" not found')
 
 
 def runs(objects: Lister, *controllers: str) -> bool:
@@ -23,61 +26,80 @@ def runs(objects: Lister, *controllers: str) -> bool:
     return cluster is None or set(controllers) <= set(cluster._running_controllers())
 
 
-def are_replicas_held_back(objects: Lister) -> bool:
-    """Whether a controller is left out, admission interferes, or an object waits for a controller of the user."""
-    if not runs(objects, *WORKLOAD_CONTROLLERS) or may_mutate(objects, [REPLICA_SETS]):
-        return True
+def is_refusal(message: str) -> bool:
+    """Whether an error comes from a webhook, a policy or a quota, or from a default ServiceAccount's absence, which has its own check."""
+    return REFUSAL.search(message) is not None
+
+
+def is_binding_refused(pod: Object) -> bool:
+    """Whether admission refuses to bind a Pod to the node that the scheduler has chosen."""
+    return is_refusal(condition(pod, "PodScheduled").get("message") or "")
+
+
+def awaits_finalizer(obj: Object) -> bool:
+    """Whether a deleted object is kept by another finalizer than those of the garbage collector and the Job controller."""
+    return meta.is_terminating(obj) and not BUILT_IN_FINALIZERS.issuperset(meta.finalizers_of(obj))
+
+
+def without_held_back(objects: Lister, excuses_unschedulable: bool) -> Lister:
+    """Return a lister without the workloads that cannot become available. A Deployment and its ReplicaSets are left out together."""
     workloads = [*objects(DEPLOYMENTS), *objects(REPLICA_SETS)]
-    if any(map(meta.is_terminating, workloads)):
+    if not runs(objects, *WORKLOAD_CONTROLLERS) or may_mutate(objects, [REPLICA_SETS]):
+        held = set(map(meta.uid_of, workloads))
+    else:
+        held = {meta.uid_of(each) for each in workloads if meta.is_terminating(each) or _is_refused(objects, each)}
+        held |= set(map(controller_uid, _held_back_pods(objects, excuses_unschedulable)))
+    held |= {controller_uid(each) for each in objects(REPLICA_SETS) if meta.uid_of(each) in held}
+    held &= set(map(meta.uid_of, workloads))
+    return lambda resource: [each for each in objects(resource) if held.isdisjoint((meta.uid_of(each), controller_uid(each)))]
+
+
+def _is_refused(objects: Lister, workload: Object) -> bool:
+    """Whether a workload's controller retries it because of admission."""
+    cluster, controller = cluster_of(objects), f"{workload.get('kind', '').lower()}-controller"
+    if cluster is None or controller not in cluster.parts.controller_names:
+        return False
+    if not cluster.parts.controllers.worker(controller).queue.retries(meta.key_of(workload)):
+        return False
+    if has(workload, "ReplicaFailure"):
+        return is_refusal(condition(workload, "ReplicaFailure").get("message", ""))
+    if is_refusal(condition(workload, "Progressing").get("message", "")):
         return True
-    cluster = cluster_of(objects)
-    if cluster is not None and not cluster.converged and has_obstacle(cluster):
-        return True
-    return any(_is_pod_held_back(objects, pod) for pod in objects("pods") if not has(pod, "Ready"))
+    return may_refuse(objects, (DEPLOYMENTS, REPLICA_SETS, "pods"), "CREATE", "UPDATE", "DELETE")  # no condition reports the others
+
+
+def _held_back_pods(objects: Lister, excuses_unschedulable: bool) -> Iterator[Object]:
+    for pod in objects("pods"):
+        is_unschedulable = condition(pod, "PodScheduled").get("reason") == "Unschedulable"
+        if (is_unschedulable and excuses_unschedulable) or (not has(pod, "Ready") and _is_pod_held_back(objects, pod)):
+            yield pod
 
 
 def _is_pod_held_back(objects: Lister, pod: Object) -> bool:
     spec = pod["spec"]
     if not is_active(pod):
-        return _awaits_finalizer(pod)
+        return awaits_finalizer(pod)
+    if is_binding_refused(pod) or _awaits_storage(objects, pod):
+        return True
     if not spec.get("nodeName"):
         return bool(spec.get("schedulingGates")) or spec.get("schedulerName") != "default-scheduler"
-    if spec.get("volumes") and not runs(objects, *VOLUME_CONTROLLERS):
-        return True
     if meta.annotations_of(pod).get("kubesim.dev/ready-after") == "never":
         return True
-    if not runs(objects, "root-ca-certificate-publisher-controller"):
+    if _is_stopped(objects, ["root-ca-certificate-publisher-controller"], ["configmaps"]):
         return True
     return not all(has(pod, gate["conditionType"]) for gate in spec.get("readinessGates") or ())
 
 
-def _awaits_finalizer(obj: Object) -> bool:
-    return meta.is_terminating(obj) and not BUILT_IN_FINALIZERS.issuperset(meta.finalizers_of(obj))
+def _awaits_storage(objects: Lister, pod: Object) -> bool:
+    has_storage = any(LOCAL_VOLUMES.isdisjoint(each) for each in pod["spec"].get("volumes") or ())
+    is_waiting = has_storage and meta.phase_of(pod) == "Pending"
+    return is_waiting and _is_stopped(objects, VOLUME_CONTROLLERS, (CLAIMS, VOLUMES, ATTACHMENTS, "nodes"))
 
 
-def has_obstacle(cluster: Cluster) -> bool:
-    """Whether a built-in controller retries, and the cluster has something that may rightly make it do so without end."""
-    if not any(worker.queue.waiting_count for worker in cluster.parts.controllers.workers):
+def _is_stopped(objects: Lister, controllers: Collection[str], resources: Collection[str]) -> bool:
+    """Whether one of these controllers is left out, or retries while admission may refuse its writes to ``resources``."""
+    cluster = cluster_of(objects)
+    if cluster is None:
         return False
-    objects, resources = cluster.objects, RESOURCES.values()
-    if may_refuse(objects, resources, "CREATE", "UPDATE", "DELETE") or list(objects("resourcequotas")):
-        return True
-    if not runs(objects, "serviceaccount-controller") or any(_awaits_finalizer(obj) for each in resources for obj in objects(each)):
-        return True
-    return any(_has_name_taken(each, objects) for each in objects("statefulsets.apps"))
-
-
-def _has_name_taken(stateful_set: Object, objects: Lister) -> bool:
-    namesakes = [pod for pod in objects("pods") if meta.key_of(pod).rpartition("-")[0] == meta.key_of(stateful_set)]
-    return not all(meta.is_controlled_by(pod, stateful_set) for pod in namesakes)
-
-
-def is_only_retrying(cluster: Cluster) -> bool:
-    """Run for longer than any back-off. Return whether only Events and Leases were written, and the user's controllers are idle."""
-    written: list[str] = []
-    resources = [name for name in cluster.apiserver.registry.by_name if not name.startswith(("events", "leases."))]
-    listener = WriteListener(lambda time_ns, request, obj, revision: written.append(request.resource), *resources)
-    cluster.apiserver.audit.append(listener)
-    cluster.run_for("20m")
-    cluster.apiserver.audit.remove(listener)
-    return not written and cluster.supervisor.is_idle and not cluster.supervisor.errors()
+    is_retrying = any(each.queue.waiting_count for each in cluster.parts.controllers.workers if each.controller.name in controllers)
+    return not runs(objects, *controllers) or (is_retrying and may_refuse(objects, resources, "CREATE", "UPDATE", "DELETE"))

@@ -6,7 +6,7 @@ Each check returns one message per violation. Calling a rule, such as ``REPLICAS
 from collections import Counter, defaultdict
 
 from kubesim.api import meta
-from kubesim.testing.held_back import are_replicas_held_back, runs
+from kubesim.testing.held_back import runs, without_held_back
 from kubesim.testing.promises.admission import may_refuse
 from kubesim.testing.promises.at_rest import violations
 from kubesim.testing.promises.state import REPLICA_SETS, SLICES, Lister
@@ -30,9 +30,11 @@ def promises(objects: Lister) -> list[str]:
     return list(violations(objects))
 
 
-def _availability(objects: Lister) -> list[str]:
-    problems = [*replica_sets(objects), *deployments(objects)]
-    return [] if problems and are_replicas_held_back(objects) else problems
+def _availability(objects: Lister, excuses_unschedulable: bool = False) -> list[str]:
+    if not replica_sets(objects) and not deployments(objects):
+        return []
+    judged = without_held_back(objects, excuses_unschedulable)
+    return [*replica_sets(judged), *deployments(judged)]
 
 
 def _consistency(objects: Lister) -> list[str]:

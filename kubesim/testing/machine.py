@@ -16,9 +16,9 @@ from kubesim.testing import invariants, strategies
 from kubesim.testing.convergence import converge, is_hot_loop
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, request_faults
 from kubesim.testing.healing_machine import HealingMachine, seeds
-from kubesim.testing.held_back import has_obstacle, is_only_retrying
 from kubesim.testing.promises.at_rest import is_from_dump
 from kubesim.testing.promises.at_writes import WriteChecks
+from kubesim.testing.retries import watch_retries
 from kubesim.testing.watchdog import Watchdog
 from kubesim.types import Object
 
@@ -92,10 +92,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         problems = invariants._consistency(objects)
         if self.cluster.converged or self._is_held_back:  # beside a CronJob, there may be work under way
             problems += invariants.promises(objects)
-        conditions = (each for pod in objects("pods") for each in pod["status"].get("conditions", ()))
-        # Workloads can reach their replica counts only if all their Pods fit on the nodes.
-        if not any(each.get("reason") == "Unschedulable" for each in conditions):
-            problems += invariants._availability(objects)
+        problems += invariants._availability(objects, excuses_unschedulable=True)
         if problems:
             raise AssertionError("\n".join(dict.fromkeys(problems)))
 
@@ -174,7 +171,11 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         try:
             return converge(self.cluster, "2h")
         except NotConverged as error:
-            self._is_held_back = not is_hot_loop(error) and has_obstacle(self.cluster) and is_only_retrying(self.cluster)
+            if is_hot_loop(error):
+                raise
+            self._is_held_back, unexplained = watch_retries(self.cluster)
+            for message in unexplained:
+                error.add_note(message)
             if not self._is_held_back:
                 raise
         return True
