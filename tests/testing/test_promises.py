@@ -9,6 +9,7 @@ import pytest
 
 from kubesim import Cluster, NotConverged
 from kubesim.api.meta import controller_reference, with_metadata
+from kubesim.apiserver.requests import patch
 from kubesim.controllers.selection import controller_names
 from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants, promises
@@ -201,3 +202,25 @@ def test_a_budget_notices_that_an_ended_pod_is_no_longer_ready():
         lab.merge("pods", "alone", {"status": {"phase": "Succeeded", "conditions": [{"type": "Ready", "status": ready}]}}, "status")
         lab.run(5)
         assert lab.get("poddisruptionbudgets.policy", "web")["status"]["currentHealthy"] == healthy
+
+
+def test_a_stateful_set_makes_no_new_revision_while_it_is_being_orphaned():
+    cluster = Cluster(nodes=1, controllers="*,-garbage-collector-controller")
+    cluster.apply(workload("StatefulSet", "db"))
+    cluster.run_until_converged().delete("StatefulSet", "db", propagationPolicy="Orphan")
+    for kind in ("ControllerRevision", "Pod"):
+        [child] = cluster.list(kind)
+        cluster.patch(kind, child["metadata"]["name"], {"metadata": {"ownerReferences": None}})
+    assert len(cluster.run_for("1m").list("ControllerRevision")) == 1
+
+
+@pytest.mark.parametrize("last_report", ["True", "False"])
+def test_a_ready_pod_on_a_lost_node_is_wrong_only_if_the_node_was_ready(last_report, monkeypatch):
+    monkeypatch.setattr("kubesim.controllers.node_lifecycle._mark_unready_request", lambda pod, now_ns: None)
+    cluster = ClusterMachine().cluster
+    cluster.apply(workload("DaemonSet", "agent"))
+    cluster.run_until_converged().fail_node("node-1")
+    status = {"conditions": [{"type": "Ready", "status": last_report}]}
+    cluster.apiserver.call(patch("nodes", "", "node-1", {"status": status}, "strategic", "status"))
+    problems = "".join(invariants.promises(cluster.run_for("10m").objects))
+    assert ("is ready on the unreachable" in problems) == (last_report == "True")

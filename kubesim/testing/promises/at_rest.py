@@ -6,6 +6,7 @@ from contextlib import suppress
 from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster
 from kubesim.testing.promises.admission import may_mutate, may_refuse
+from kubesim.testing.promises.at_writes import WriteChecks
 from kubesim.testing.promises.certificates import signer
 from kubesim.testing.promises.contract import AT_REST, Check
 from kubesim.testing.promises.state import Lister, State, Unknown
@@ -36,10 +37,16 @@ def violations(objects: Lister, has_timers: bool = False) -> Iterator[str]:
         checks = [check for check in AT_REST if check.controller not in OPTIONAL_CONTROLLERS]
     else:
         state = State(cluster.apiserver.peek_all, cluster.kernel.now_ns, cluster.config.release)
+        state.lost_while_ready = _lost_while_ready(cluster)
         running = set() if is_from_dump(cluster) else set(cluster.parts.controller_names)
         checks = [check for check in AT_REST if check.controller in running and (check.is_prompt or not has_timers)]
     for check in checks:
         yield from _run(check, state, objects)
+
+
+def _lost_while_ready(cluster: Cluster) -> set[str]:
+    followers = [each for each in cluster.apiserver.audit if isinstance(each, WriteChecks)]
+    return followers[0].lost_while_ready if followers else set()
 
 
 def _run(check: Check, state: State, objects: Lister) -> Iterator[str]:

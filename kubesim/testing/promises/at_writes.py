@@ -14,7 +14,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.testing.promises.admission import may_mutate
 from kubesim.testing.promises.contract import AT_WRITES, Check
 from kubesim.testing.promises.state import RESOURCES, State, Write, controller_uid
-from kubesim.testing.promises.terms import describe, taints
+from kubesim.testing.promises.terms import condition, describe, has, taints
 from kubesim.types import Object
 
 OBJECTS_MAX = 100  # in one read of a check; without a limit, the cost of a workload would grow with the square of its Pods
@@ -34,6 +34,7 @@ class WriteChecks(WriteObserver):
 
     def __init__(self, cluster: Cluster) -> None:
         self.resources = frozenset(RESOURCES.values())
+        self.lost_while_ready: set[str] = set()  # as in ``State``
         self._plane = cluster.parts
         self._manager = cluster.parts.controllers
         self._state = State(cluster.apiserver.peek_all, release=cluster.config.release)
@@ -72,6 +73,7 @@ class WriteChecks(WriteObserver):
         finally:
             if resource == "nodes":
                 self._follow_taints(key, write, time_ns)
+                self._follow_readiness(key, write)
             self._state.put(resource, key, stored)
             self._log[resource].append(_Logged(revision, write, self._reconcile if is_reconcile else None))
 
@@ -132,6 +134,12 @@ class WriteChecks(WriteObserver):
         is_removal = write.action == "delete" and meta.is_terminating(write.old)  # the controller waits only for the deletionTimestamp
         is_same_key = reconcile[:3] == self._reconcile[:3]
         return reconcile is self._reconcile or (is_same_key and not is_removal and self._manager.reads_own_writes)
+
+    def _follow_readiness(self, name: str, write: Write) -> None:
+        if condition(write.new, "Ready").get("status") != "Unknown":
+            self.lost_while_ready.discard(name)
+        elif has(write.old, "Ready"):
+            self.lost_while_ready.add(name)
 
     def _follow_taints(self, name: str, write: Write, time_ns: int) -> None:
         """A toleration begins anew only if the controller could see the node without taints."""

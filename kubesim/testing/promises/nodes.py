@@ -79,8 +79,9 @@ def _notices_silence(state: State, node: Object) -> Problems:
 
 @lifecycle.at_rest(rules.NODE_TAINTS, "pods")
 def _marks_unreachable_pods(state: State, pod: Object) -> Problems:
+    """As upstream, the Pods stay ready if the kubelet had itself reported that its node is not."""
     node = _node_of(state, pod)
-    if node is not None and _is_unreachable(node) and has(pod, "Ready"):
+    if node is not None and meta.name_of(node) in state.lost_while_ready and has(pod, "Ready"):
         yield f"is ready on the unreachable {describe(node)}"
 
 

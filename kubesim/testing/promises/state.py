@@ -74,6 +74,7 @@ class State:
         subject: At a write, the object that is being reconciled, if the controller's keys name one.
         earlier: At a write, the earlier ones of the same reconcile.
         gets_responses: Whether a controller learns of each of its writes.
+        lost_while_ready: The nodes whose condition Ready last went from True to Unknown, as far as that is known.
         started_ns: At a write, a time since which the controller manager has not restarted.
         tainted_since_ns: At a write, since when each node has had NoExecute taints, as far as that is known.
     """
@@ -86,6 +87,7 @@ class State:
         self.subject: Object | None = None
         self.earlier: list[Write] = []
         self.gets_responses = True
+        self.lost_while_ready: set[str] = set()
         self.started_ns = 0
         self.tainted_since_ns: dict[str, int] = {}
         self.lister = objects
