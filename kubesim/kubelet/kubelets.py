@@ -15,7 +15,7 @@ from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api.conditions import is_down, is_true
-from kubesim.api.meta import name_of, without_field
+from kubesim.api.meta import key_of, name_of, without_field
 from kubesim.api.node_labels import KWOK_ANNOTATION, is_for_kwok
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import delete
@@ -191,8 +191,14 @@ class Kubelets(SharedState):
 
     def remove(self, name: str, delete_object: bool = True) -> None:
         """Remove a node for good, and by default delete its Node object."""
-        self.node(name).stop()
+        agent = self.node(name)
+        known = [*(worker.pod for worker in agent.workers.values()), *filter(None, agent.inbox.values())]
+        agent.stop()
         del self.nodes[name]
+        for key in map(key_of, known):  # for a later node of this name
+            pod = self._pods.objects.get(key)
+            if pod is not None and pod["spec"].get("nodeName") == name:
+                self._on_pod(None, pod)
         if delete_object:
             self.link.send(delete("nodes", "", name))
 

@@ -15,8 +15,10 @@ from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants, promises
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.themes import THEMES
+from kubesim.testing.promises.at_rest import violations
 from kubesim.testing.promises.contract import AT_REST, AT_WRITES
 from kubesim.testing.scripts import set_image
+from tests.property.lifecycle import expose_to_api_faults
 
 CLAIMS = [{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}]
 BUDGET = {"selector": {"matchLabels": {"app": "web"}}, "maxUnavailable": 1}
@@ -224,3 +226,25 @@ def test_a_ready_pod_on_a_lost_node_is_wrong_only_if_the_node_was_ready(last_rep
     cluster.apiserver.call(patch("nodes", "", "node-1", {"status": status}, "strategic", "status"))
     problems = "".join(invariants.promises(cluster.run_for("10m").objects))
     assert ("is ready on the unreachable" in problems) == (last_report == "True")
+
+
+def test_a_new_machine_with_a_removed_nodes_name_takes_its_pods_over():
+    machine = ClusterMachine()
+    cluster = machine.cluster
+    cluster.apply(OBJECTS)
+    name = cluster.run_until_converged().get("Pod", "db-0")["spec"]["nodeName"]
+    cluster.remove_node(name)
+    cluster.add_nodes([builders.node(name)])
+    pod = cluster.patch("Pod", "db-0", {"metadata": {"labels": {"edited": "yes"}}})
+    machine.teardown()
+    assert cluster.get("Pod", "db-0")["status"] == pod["status"]
+
+
+def test_a_mirror_may_be_missing_while_its_creation_is_retried():
+    cluster = Cluster(nodes=1)
+    expose_to_api_faults(cluster)
+    cluster.inject("lost-request", resource="endpointslices.discovery.k8s.io", verbs=["create"])
+    named = {"apiVersion": "v1", "metadata": {"name": "outside"}}
+    cluster.apply(named | {"kind": "Service", "spec": {"ports": [{"port": 80}]}})
+    cluster.apply(named | {"kind": "Endpoints", "subsets": [{"addresses": [{"ip": "192.0.2.1"}]}]})
+    assert list(violations(cluster.run_for("10s").objects, has_timers=True)) == []

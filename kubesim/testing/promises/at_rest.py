@@ -76,6 +76,7 @@ def _is_held_back(check: Check, obj: Object, state: State, objects: Lister) -> b
     worker = cluster.parts.controllers.worker(check.controller)
     if check.controller == signer.controller and getattr(worker.controller, "authority", None) is None:
         return True  # only a served cluster has a key to sign with
-    if worker.controller.resource == check.resource and worker.queue.retries(meta.key_of(obj)):
+    keyed_by = "services" if worker.controller.resource == "endpoints" else worker.controller.resource  # they have the same names
+    if keyed_by == check.resource and worker.queue.retries(meta.key_of(obj)):
         return True
     return bool(worker.queue.waiting_count) and (may_lag or may_refuse(objects, resources, "CREATE", "UPDATE"))
