@@ -167,7 +167,10 @@ def _release_orphan(key: str, view: View) -> Result:
         return DONE
     metadata = pod["metadata"]
     body = {"metadata": {"uid": metadata["uid"], "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
-    return Result([RequestBatch([patch("pods", metadata["namespace"], metadata["name"], body, "strategic")], expected=("NotFound",))])
+    if controller_of(pod) is None:  # a Job may have just adopted it, and would then never count it
+        body["metadata"]["resourceVersion"] = metadata["resourceVersion"]
+    request = patch("pods", metadata["namespace"], metadata["name"], body, "strategic")
+    return Result([RequestBatch([request], expected=("NotFound",))])
 
 
 def _pod_index_of(job: Object, view: View) -> PodIndex:

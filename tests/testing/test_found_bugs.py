@@ -1,0 +1,127 @@
+"""The bugs that the convergence property has found, in the controllers and in the checks."""
+
+import pytest
+
+from kubesim import Cluster
+from kubesim.api.meta import controller_reference, with_metadata
+from kubesim.apiserver.requests import patch
+from kubesim.selftest.lab import Lab, job, template, workload
+from kubesim.testing import ClusterMachine, builders, invariants
+from kubesim.testing.promises.at_rest import violations
+from tests.property.lifecycle import expose_to_api_faults
+from tests.testing.test_promises import CLAIMS, OBJECTS
+
+
+def test_the_claim_of_a_pending_pod_is_deleted_when_its_set_is_scaled_down():
+    cluster = Cluster(nodes=1)
+    cluster.cordon("node-1")
+    cluster.apply(workload("StatefulSet", "db", volumeClaimTemplates=CLAIMS, persistentVolumeClaimRetentionPolicy={"whenScaled": "Delete"}))
+    cluster.run_until("PersistentVolumeClaim data-db-0 bound").scale("StatefulSet", "db", 0)
+    assert cluster.run_until_converged().list("PersistentVolumeClaim") == []
+
+
+def test_a_deleted_pod_of_a_job_is_counted_once_while_the_watch_lags():
+    lab = Lab()
+    lab.create(job("work", {"fake/run-for": "600"}))
+    lab.run(5)
+    lab.delete("pods", lab.all("pods")[0]["metadata"]["name"], gracePeriodSeconds=0)
+    lab.run(0.5)
+    lab.stall_watch("pods")
+    lab.run(5)
+    assert lab.get("jobs.batch", "work")["status"]["failed"] == 1
+
+
+def test_a_job_replaces_a_pod_that_it_has_released():
+    lab = Lab()
+    lab.create(job("work", {"fake/run-for": "600"}, parallelism=2))
+    lab.run(5)
+    lab.merge("pods", lab.all("pods")[0]["metadata"]["name"], {"metadata": {"labels": None}})
+    lab.run(5)
+    assert len(lab.active_pods()) == 3
+
+
+def test_a_daemon_set_goes_on_after_it_has_adopted_only_a_revision():
+    cluster = Cluster(nodes=1)
+    cluster.apply(workload("DaemonSet", "agent", template=template("agent", nodeSelector={"disk": "none"})))
+    cluster.run_until_converged().delete("DaemonSet", "agent", propagationPolicy="Orphan")
+    cluster.run_until_converged().apply(workload("DaemonSet", "agent"))
+    assert len(cluster.run_until_converged().list("Pod")) == 1
+
+
+def test_a_kubelet_does_not_revive_a_pod_that_another_client_has_ended():
+    lab = Lab()
+    lab.create(builders.pod())
+    lab.run(5)
+    lab.merge("pods", "alone", {"status": {"phase": "Succeeded", "conditions": []}}, "status")
+    lab.run(5)
+    assert lab.get("pods", "alone")["status"]["phase"] == "Succeeded"
+
+
+def test_a_reference_from_another_namespace_does_not_block_a_foreground_deletion_for_ever():
+    cluster = Cluster(nodes=1)
+    [owner] = cluster.apply(builders.config_map("owner"))
+    cluster.apply(with_metadata(builders.config_map(namespace="kube-system"), ownerReferences=[controller_reference(owner)]))
+    cluster.delete("ConfigMap", "owner", propagationPolicy="Foreground")
+    cluster.run_until("ConfigMap owner deleted", timeout="1m")
+
+
+def test_a_budget_notices_that_an_ended_pod_is_no_longer_ready():
+    lab = Lab(nodes=0)
+    lab.create(OBJECTS[-1])
+    lab.create(builders.pod(labels={"app": "web"}))
+    for ready, healthy in (("True", 1), ("False", 0)):
+        lab.merge("pods", "alone", {"status": {"phase": "Succeeded", "conditions": [{"type": "Ready", "status": ready}]}}, "status")
+        lab.run(5)
+        assert lab.get("poddisruptionbudgets.policy", "web")["status"]["currentHealthy"] == healthy
+
+
+def test_a_stateful_set_makes_no_new_revision_while_it_is_being_orphaned():
+    cluster = Cluster(nodes=1, controllers="*,-garbage-collector-controller")
+    cluster.apply(workload("StatefulSet", "db"))
+    cluster.run_until_converged().delete("StatefulSet", "db", propagationPolicy="Orphan")
+    for kind in ("ControllerRevision", "Pod"):
+        [child] = cluster.list(kind)
+        cluster.patch(kind, child["metadata"]["name"], {"metadata": {"ownerReferences": None}})
+    assert len(cluster.run_for("1m").list("ControllerRevision")) == 1
+
+
+@pytest.mark.parametrize("last_report", ["True", "False"])
+def test_a_ready_pod_on_a_lost_node_is_wrong_only_if_the_node_was_ready(last_report, monkeypatch):
+    monkeypatch.setattr("kubesim.controllers.node_lifecycle._mark_unready_request", lambda pod, now_ns: None)
+    cluster = ClusterMachine().cluster
+    cluster.apply(workload("DaemonSet", "agent"))
+    cluster.run_until_converged().fail_node("node-1")
+    status = {"conditions": [{"type": "Ready", "status": last_report}]}
+    cluster.apiserver.call(patch("nodes", "", "node-1", {"status": status}, "strategic", "status"))
+    problems = "".join(invariants.promises(cluster.run_for("10m").objects))
+    assert ("is ready on the unreachable" in problems) == (last_report == "True")
+
+
+def test_a_new_machine_with_a_removed_nodes_name_takes_its_pods_over():
+    machine = ClusterMachine()
+    cluster = machine.cluster
+    cluster.apply(OBJECTS)
+    name = cluster.run_until_converged().get("Pod", "db-0")["spec"]["nodeName"]
+    cluster.remove_node(name)
+    cluster.add_nodes([builders.node(name)])
+    pod = cluster.patch("Pod", "db-0", {"metadata": {"labels": {"edited": "yes"}}})
+    machine.teardown()
+    assert cluster.get("Pod", "db-0")["status"] == pod["status"]
+
+
+def test_a_mirror_may_be_missing_while_its_creation_is_retried():
+    cluster = Cluster(nodes=1)
+    expose_to_api_faults(cluster)
+    cluster.inject("lost-request", resource="endpointslices.discovery.k8s.io", verbs=["create"])
+    named = {"apiVersion": "v1", "metadata": {"name": "outside"}}
+    cluster.apply(named | {"kind": "Service", "spec": {"ports": [{"port": 80}]}})
+    cluster.apply(named | {"kind": "Endpoints", "subsets": [{"addresses": [{"ip": "192.0.2.1"}]}]})
+    assert list(violations(cluster.run_for("10s").objects, has_timers=True)) == []
+
+
+def test_a_job_counts_a_pod_that_it_has_adopted_again():
+    cluster = Cluster(nodes=1)
+    cluster.apply(job("work", {"kubesim.dev/run-for": "1m"}))
+    [pod] = cluster.run_for("20s").list("Pod")
+    cluster.patch("Pod", pod["metadata"]["name"], {"metadata": {"ownerReferences": None}})
+    assert len(cluster.run_until_converged().list("Pod")) == cluster.get("Job", "work")["status"]["succeeded"] == 1
