@@ -125,3 +125,13 @@ def test_a_job_counts_a_pod_that_it_has_adopted_again():
     [pod] = cluster.run_for("20s").list("Pod")
     cluster.patch("Pod", pod["metadata"]["name"], {"metadata": {"ownerReferences": None}})
     assert len(cluster.run_until_converged().list("Pod")) == cluster.get("Job", "work")["status"]["succeeded"] == 1
+
+
+def test_a_surplus_pod_whose_deletion_was_lost_may_fail_without_a_back_off():
+    cluster = ClusterMachine().cluster
+    expose_to_api_faults(cluster)
+    cluster.run_for("5s").apply(job("work", {"kubesim.dev/run-for": "1m", "kubesim.dev/exit-code": "1"}))
+    cluster.inject("lost-request", resource="pods", verbs=["delete"], duration="40s")
+    for parallelism in (0, 1):
+        cluster.run_for("10s").patch("Job", "work", {"spec": {"parallelism": parallelism}})
+    assert sorted(pod["status"]["phase"] for pod in cluster.run_for("48s").list("Pod")) == ["Failed", "Running"]

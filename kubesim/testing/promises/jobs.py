@@ -1,5 +1,7 @@
 """The promises of Jobs about their Pods: how many run, and that each is counted once."""
 
+from collections.abc import Iterable
+
 from kubesim.api import meta
 from kubesim.kernel.time import parse_time
 from kubesim.testing import rules
@@ -75,7 +77,7 @@ def _backs_off(state: State, job: Object, pod: Object) -> Problems:
         failures = max((earlier_failures(each) + (failure_action(job, each) != "Ignore") for each in failed), default=0)
         if earlier_failures(pod) < failures:
             yield f"forgets that its index has failed {failures} times"
-    elif total(job, "succeeded") or _new_successes(state, job) or not state.gets_responses:
+    elif total(job, "succeeded") or _new_successes(state, job) or not state.gets_responses or meta.uid_of(job) in state.miscounted_jobs:
         return
     else:  # the back-off is kept in memory, from the response to the status that counts a failure
         failed = [each for each in failed if parse_time(each["metadata"]["creationTimestamp"]) >= state.started_ns]
@@ -86,6 +88,16 @@ def _backs_off(state: State, job: Object, pod: Object) -> Problems:
         waited = state.seconds_since(max(exits) if is_serial else min(exits))
         if waited < min(BACK_OFF_SECONDS << (failures - 1), BACK_OFF_SECONDS_MAX):
             yield f"comes only {waited:.0f} s after {failures} failures"
+
+
+@promises.at_write(rules.JOB_OUTCOME, "update", resource="pods")
+def _notes_miscounts(state: State, write: Write) -> Iterable[str]:
+    """As upstream, a surplus Pod whose deletion fails has lost its finalizer, and an ended Pod that is adopted again gets a new one."""
+    is_released_early = is_active(write.old) and not is_tracked(write.new)
+    is_tracked_again = is_terminal(write.old) and is_tracked(write.new)
+    if is_released_early or is_tracked_again:
+        state.miscounted_jobs.add(controller_uid(write.new))
+    return ()
 
 
 @promises.at_child(rules.JOBS, "delete")
