@@ -98,7 +98,8 @@ def _plans_during_work(trace: Trace, wait: range, earliest_ns: int) -> Iterator[
     for step in wait:
         start_ns, end_ns = trace.step_starts_ns[step : step + 2]
         write_times_ns = sorted({each.time_ns - start_ns for each in trace.controller_writes if each.step == step})
-        for time_ns in _times_in_pauses([each for each in write_times_ns if start_ns + each >= earliest_ns]):
+        first_ns = max(start_ns, earliest_ns)  # a program may write while it starts, before the step does
+        for time_ns in _times_in_pauses([each for each in write_times_ns if start_ns + each >= first_ns]):
             if earliest_ns <= start_ns + time_ns // MILLISECOND * MILLISECOND and start_ns + time_ns < end_ns:
                 yield (Injection(EARLY_CHANGE, "scenario", after=step, through=wait.stop, wait_ms=time_ns // MILLISECOND),)
 
