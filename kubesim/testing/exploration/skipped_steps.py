@@ -1,16 +1,18 @@
-"""Excuse the objects that a run with faults lacks only because its controller never saw a state of the scenario (the user's test).
+"""Excuse what a run with faults lacks only because its controller never saw a state of the scenario (the user's test).
 
 For example, the scenario creates an object and deletes it again while a fault keeps the controller down. The controller never sees the
-object, so it rightly creates nothing for it.
+object, so it rightly creates nothing for it, and leaves no record of it on another object.
 
 A *step* is one ``run_*`` call of the scenario. ``reference`` is the record of the writes of the run without faults. A ``Difference`` has
 the objects of one name: ``expected`` from that run, and ``found`` from the run with faults.
 """
 
 from kubesim.api import meta
+from kubesim.testing.exploration.fields import flatten
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.difference import Difference
+from kubesim.types import Object
 
 
 def is_missing_due_to_skipped_step(difference: Difference, reference: Trace, run: Run) -> bool:
@@ -23,6 +25,40 @@ def is_missing_due_to_skipped_step(difference: Difference, reference: Trace, run
         skipped_steps.update(step for step in down_steps if not _is_created_once_per_parent(reference, step, down_steps.stop, difference))
     creations = filter(None, (reference.creations.get(meta.uid_of(obj)) for obj in difference.expected))
     return 0 < difference.missing_count <= sum(creation.step in skipped_steps for creation in creations)
+
+
+def lacks_record_of_skipped_step(difference: Difference, reference: Trace, run: Run) -> bool:
+    """Whether an object only lacks fields that the controller adds for another, which was deleted before the controller got to it.
+
+    An example is a Node's annotation with the time at which the Pod of a DaemonSet was first ready there.
+    """
+    down_steps = run.injector.missed_steps
+    if not down_steps or not difference.fields or len(difference.found) != 1:
+        return False
+    changed_uids = {each.uid for each in reference.scenario_writes if each.step in down_steps}
+    deleted_uids = {each.uid for each in reference.scenario_writes if (each.step, each.verb) == (down_steps.stop, "delete")}
+    [expected], [found] = difference.expected, difference.found
+    if changed_uids.isdisjoint(deleted_uids) or meta.uid_of(expected) in changed_uids:
+        return False
+    versions = [found, *(each.obj for each in run.trace.writes if each.uid == meta.uid_of(found))]
+    was_ever_set = any(difference.paths & _paths_of(each) for each in versions)
+    return not was_ever_set and difference.paths <= _paths_added_in(down_steps, meta.uid_of(expected), reference)
+
+
+def _paths_added_in(steps: range, uid: str, reference: Trace) -> set[str]:
+    """Return the fields that the controllers add to an existing object in these steps, and do not add again later."""
+    targets = (each.target for each in reference.points if each.target and meta.uid_of(each.target) == uid)
+    original = next(targets, None)  # the first write of an object that is older than the run has no ``previous``
+    paths: set[str] = set()
+    for write in reference.controller_writes:
+        if write.uid == uid:
+            added = _paths_of(write.obj) - _paths_of(write.previous or original or write.obj)
+            paths = paths | added if write.step in steps else paths - added
+    return paths
+
+
+def _paths_of(obj: Object) -> set[str]:
+    return {path for path, _ in flatten(obj)}
 
 
 def _only_adds_objects(reference: Trace, step: int) -> bool:
