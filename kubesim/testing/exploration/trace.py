@@ -304,8 +304,15 @@ class Trace:
             self.recorder.on_effect(user, request.resource, description)
         self.recorder.settle_repeat(user, request.resource, is_change)
         if user == USER or (is_change and is_by_controller):
-            self.writes.append(write)
-            self.lines.append((now_ns, f"{user if is_by_controller else 'scenario'}: {description}"))
+            self._add_write(write, f"{user if is_by_controller else 'scenario'}: {description}")
+
+    def _add_write(self, write: Write, text: str) -> None:
+        last = self.writes[-1] if self.writes else None
+        # One delete of a finished Pod both marks and removes it.
+        is_same_request = last is not None and last.request is write.request and last.uid == write.uid
+        self.writes.append(write)
+        if not is_same_request:
+            self.lines.append((write.time_ns, text))
 
     def _note_lifecycle(self, write: Write) -> None:
         """Note if a write creates or deletes an object, or binds a Pod to a node."""
