@@ -4,8 +4,8 @@ from datetime import datetime
 
 import pytest
 
-from kubesim import ApiError
-from kubesim.testing import explore
+from kubesim import ApiError, Cluster
+from kubesim.testing import builders, explore
 from tests.testing.controllers import kit
 from tests.testing.controllers.kit import definition, delete, ensure, for_site, make, set_status, site, story, violation
 
@@ -105,3 +105,66 @@ def test_no_stale_restart_goes_back_before_a_finalized_deletion_that_ends_its_st
 
     counts = [kit.without_runs(each, faults="stale-restart").left.total() for each in (story(reconcile), deleting)]
     assert counts == [1, 1]
+
+
+def mark_node(client, field, **values):
+    client.patch("Node", "node-1", {"metadata": {field: values}})
+
+
+def records_first_use(client, namespace, name):
+    if client.get("Site", name, namespace):
+        mark_node(client, "annotations", used="yes")
+
+
+def test_a_controller_need_not_record_an_object_that_it_never_saw():
+    covered = explore(story(records_first_use, site(), delete), faults="pause", budget=0, nodes=1)
+    assert (covered.runs, covered.passed) == (1, 1)
+
+
+def test_a_field_that_is_due_at_the_deletion_is_not_excused():
+    def reconcile(client, namespace, name):
+        if client.get("Site", name, namespace):
+            mark_node(client, "annotations", used="yes")
+        elif "used" in client.get("Node", "node-1")["metadata"].get("annotations", {}):
+            mark_node(client, "labels", free="yes")
+
+    found = violation(story(reconcile, site(), delete), faults="pause", budget=0, nodes=1)
+    assert "metadata.labels.free" in found.name
+
+
+@pytest.mark.parametrize("makes_child", [True, False])
+def test_a_wrong_end_state_does_not_hide_the_damage_after_a_step(makes_child):
+    @for_site
+    def reconcile(client, obj):
+        with kit.tolerating(500):
+            mark_node(client, "annotations", used="yes")
+            if makes_child:
+                ensure(client, make("ConfigMap", "page", obj))
+
+    name = "end-state/Node/node-1/metadata.annotations.used"
+    covered = explore(story(reconcile, site(), delete), faults="internal-error:patch", accept=[name], budget=0, nodes=1)
+    assert covered.accepted == {name: 1}
+    assert [*covered.warnings] == (["earlier-step/1/ConfigMap-missing"] if makes_child else [])
+
+
+def test_no_early_change_is_planned_before_its_step():
+    def scenario(cluster):
+        cluster.apply(definition(), site())
+        cluster.add_controller("Site", records_first_use)
+        Cluster.run_for(cluster, "1s")  # no step, like the start of a process
+        cluster.apply(site("shop"))
+        cluster.add_controller("Site", for_site(lambda client, obj: set_status(client, obj, seen=True) and None), name="second")
+        cluster.run_for("10s")
+        delete(cluster)
+
+    covered = explore(scenario, faults="early-change", budget=0, nodes=1)
+    assert covered.passed == covered.runs > 0
+
+
+def test_one_delete_is_one_line_of_the_timeline():
+    def scenario(cluster):
+        cluster.apply(builders.pod("unbound"))
+        cluster.delete("Pod", "unbound")
+        raise AssertionError
+
+    assert str(violation(scenario, nodes=1)).count("delete Pod default/unbound") == 1

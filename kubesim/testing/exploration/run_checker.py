@@ -16,9 +16,11 @@ search, which are its plan with one more fault.
 
 from collections import Counter
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property, partial
 
+from kubesim.drive.deadline import TimeIsUp
 from kubesim.faults.api import INTERNAL, LOST_ANSWER, READS, WRITES
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import fault_free, frameworks, generated, oracles, priorities, programs, script, symptoms
@@ -165,12 +167,20 @@ class RunChecker(Subject):
         if run.excused_failure is not None:
             run.doubts.append(set_aside(run.excused_failure, RAN_AHEAD_REASON))
             violation = self._violation_after_excused_failure(run, violation)
+        warnings = self._earlier_damage(run, violation)
         violation = violation or self._step_states.check(run)
         if violation is None:
             return self._evidence_of_pass(run)
         if name := run.trace.kopf.known_failure:  # a bug of the operator framework kopf, which the user cannot fix
             return Evidence(doubts=[Finding(name, frameworks.EXPLANATIONS[name])])
-        return Evidence(violation)
+        return Evidence(violation, warnings=warnings)
+
+    def _earlier_damage(self, run: Run, violation: Violation | None) -> list[Finding]:
+        """If the end state of a run is wrong, warn of what only its steps show."""
+        if violation is not None and violation.oracle == "end-state":
+            with suppress(TimeIsUp):  # the violation stands
+                return self._step_states.earlier_damage(run, violation.differences)
+        return []
 
     def _violation_after_excused_failure(self, run: Run, violation: Violation | None) -> Violation | None:
         """Return what counts against a run in which an assertion was set aside. ``violation`` is what the checks at its end found."""

@@ -11,7 +11,7 @@ fails.
 Steps are numbered from 0 in the code, and from 1 in messages. So a scenario that ends after ``step`` has ``step + 1`` steps.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from typing import NamedTuple
@@ -69,14 +69,29 @@ class StepStates:
 
     def check(self, run: Run) -> Violation | None:
         """Return the first violation that a step of ``run`` shows, or None. Doubts are added to ``run.doubts``."""
+        return next(filter(None, map(self._check_mismatch, self._mismatches(run))), None)
+
+    def earlier_damage(self, run: Run, shown: Sequence[Difference]) -> list[Finding]:
+        """Return a warning if a step of a failed run has lasting differences beyond those that are ``shown`` for its end.
+
+        Two bugs can end alike, and so count as one finding. The names of findings stay as they are, since users have accepted them.
+        """
+        for mismatch in self._mismatches(run):
+            if not _beyond(self._full_reference.differences_between(mismatch.expected, mismatch.found), shown):
+                continue
+            violation = self._check_mismatch(mismatch)
+            if violation is not None and (further := _beyond(violation.differences, shown)):
+                symptom, example = self._describe(further, run)
+                summary = f"a run with a wrong end state has further differences after step {mismatch.step + 1} ({example})"
+                return [Finding("earlier-step", summary, symptom=f"{mismatch.step + 1}/{symptom}")]
+        return []
+
+    def _mismatches(self, run: Run) -> Iterator[_Mismatch]:
         for step, expected in self._expected_states.items():
             found = run.step_states.get(step)  # None before the run's first fault
             was_controller_down = step in run.injector.missed_steps
-            if found is None or was_controller_down or not expected.differences(found):
-                continue
-            if violation := self._check_mismatch(_Mismatch(run, step, expected, found)):
-                return violation
-        return None
+            if found is not None and not was_controller_down and expected.differences(found):
+                yield _Mismatch(run, step, expected, found)
 
     def reference_at(self, step: int) -> Reference | None:
         """Return the reference for a scenario that ends after ``step``, or None if that fails."""
@@ -116,13 +131,18 @@ class StepStates:
         if not differences:
             return
         run, step, _, _ = mismatch
+        symptom, example = self._describe(differences, run)
+        state = f"the state after step {step + 1}" if step < self._final_step else "the end state"
+        summary = f"{state} differs under a fault, which may be a bug or a delay ({example}). {reason}"
+        run.doubts.append(Finding("not-compared", summary, symptom=symptom))
+
+    def _describe(self, differences: list[Difference], run: Run) -> tuple[str, str]:
+        """Return the symptom of some differences, and one of them on a single line."""
         kinds = self._trace.written_kinds | run.trace.written_kinds
         symptom = symptom_of(differences, kinds)
         # A symptom names only the most significant differences, separated by commas. Show one of those.
-        example = next(each for each in differences if symptom_of([each], kinds) in symptom.split(","))
-        state = f"the state after step {step + 1}" if step < self._final_step else "the end state"
-        summary = f"{state} differs under a fault, which may be a bug or a delay ({' '.join(str(example).split())}). {reason}"
-        run.doubts.append(Finding("not-compared", summary, symptom=symptom))
+        example = next(each for each in sorted(differences, key=lambda each: each.name) if symptom_of([each], kinds) in symptom.split(","))
+        return symptom, " ".join(str(example).split())
 
     def _make_truncated_reference(self, steps: int) -> Reference | None:
         """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
@@ -134,6 +154,16 @@ class StepStates:
             reference = Reference(run)
         reference.prepare()  # may make a further run, so it must follow the closing of this one
         return reference
+
+
+def _beyond(differences: Sequence[Difference], shown: Sequence[Difference]) -> list[Difference]:
+    """Return the differences without the objects and fields that are in ``shown``."""
+    shown_paths = {each.name: each.paths for each in shown}
+    further = []
+    for difference in differences:
+        if paths := difference.paths - shown_paths.get(difference.name, set()):
+            further.append(difference._replace(fields=[each for each in difference.fields if each[0] in paths]))
+    return further
 
 
 def _steps_to_compare(run: Run) -> list[int]:

@@ -20,7 +20,7 @@ from kubesim.testing.search.report import Finding, Violation
 
 ATTEMPTS_MAX = 3  # to reproduce a finding in an external program, or to inject its fault at the planned request
 CACHE_CLEAR_INTERVAL = 50  # after this many runs, the objects of finished runs are dropped from the process-wide caches
-CUT_OFF = Finding("time-limit", "a run was still going when the time was up; a program may spin under its faults", symptom="run")
+CUT_OFF = Finding("time-limit", "a run was still going when the time was up; replay it to see whether it ends", symptom="run")
 NOT_COMPARED = Finding("inconclusive", "a fault made the scenario itself take another course than without faults", symptom="diverged")
 
 Verdict = Literal["passed", "violation", "inconclusive", "unreached"]  # a plan without an outcome is "not run"
@@ -82,7 +82,7 @@ class Trials:
             return evidence
         # A violation lists no faults if none had hit, and then there is no plan with which to repeat it.
         if is_deterministic or not violation.faults or self._recurs(violation):
-            return Evidence(self._shrink(violation), edit_outcome=evidence.edit_outcome)
+            return Evidence(self._shrink(violation), warnings=evidence.warnings, edit_outcome=evidence.edit_outcome)
         summary = f"one run of {ATTEMPTS_MAX + 1} with the same faults failed, so a race may be the cause: {violation.summary}"
         return Evidence(doubts=[Finding("unrepeated", summary, symptom=violation.name)])
 
