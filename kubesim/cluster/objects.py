@@ -114,9 +114,14 @@ class ObjectsMixin:
             "patch", kind, namespace, name, obj={"spec": {"replicas": replicas}}, subresource="scale", options={"patchType": "merge"}
         )
 
-    def patch(self, kind: str, name: str, body: Any, namespace: str = "default", patch_type: str = "strategic") -> Object:
-        """Patch an object: ``strategic`` as kubectl does, ``merge`` or ``json``; returns it as stored. Raises ApiError 404, 409 or 422."""
-        return self._call("patch", kind, namespace, name, obj=body, options={"patchType": patch_type})
+    def patch(
+        self, kind: str, name: str, body: Any, namespace: str = "default", patch_type: str = "strategic", *, subresource: str = ""
+    ) -> Object:
+        """Patch an object: ``strategic`` as kubectl does, ``merge`` or ``json``; returns it as stored. Raises ApiError 404, 409 or 422.
+
+        Where the status is a subresource, only a patch with ``subresource="status"`` changes it.
+        """
+        return self._call("patch", kind, namespace, name, obj=body, subresource=subresource, options={"patchType": patch_type})
 
     @recorded
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:

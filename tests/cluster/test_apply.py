@@ -178,3 +178,10 @@ def test_a_misspelt_field_of_a_patch_or_option_of_a_delete_gets_a_warning(cluste
     patched, deleted = map(str, cluster.warnings)
     assert 'unknown field "spec.replica"' in patched
     assert "grace_period_seconds" in deleted
+
+
+def test_a_patch_changes_the_status_only_through_its_subresource(cluster):
+    body = {"status": {"conditions": [{"type": "Checked", "status": "True"}]}}
+    assert "conditions" not in cluster.patch("Namespace", "default", body)["status"]
+    patched = cluster.patch("Namespace", "default", body, subresource="status")
+    assert patched["status"]["conditions"][0]["type"] == "Checked"
