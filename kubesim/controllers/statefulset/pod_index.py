@@ -4,15 +4,16 @@ A sync applies the Pod changes since the last one, takes counts from list length
 therefore costs about the same with 5,000 Pods as with five. All lists of ordinals are sorted.
 """
 
-from bisect import bisect_left, insort
-from collections.abc import Iterable, Iterator
+from bisect import bisect_left
+from collections.abc import Hashable, Iterable
+from typing import Any
 
 from kubesim.api.selectors import from_object
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.contract import View
 from kubesim.controllers.owned_pods import ready_since_ns
 from kubesim.controllers.statefulset.claims import claim_rules
-from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, PodState, pod_state_of, split_pod_name
+from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, pod_state_of, split_pod_name
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object, OrderedSet
 
@@ -56,7 +57,7 @@ class PodIndex:
         self.by_revision: dict[str, list[int]] = {}  # revision name -> its Pods that have a phase and are not terminating
 
     def update(self, keys: Iterable[str], view: View) -> None:
-        """Refresh these Pods from the cache. O(log n) each."""
+        """Refresh these Pods from the cache."""
         for key in keys:
             pod = view.get("pods", key)
             if pod is not None and controller_uid_of(pod) != self._uid:
@@ -68,20 +69,25 @@ class PodIndex:
             set_name, ordinal = split_pod_name(key.rpartition("/")[2])
             if set_name != self._set_name or ordinal < 0:
                 continue
-            old_pod = self.pods.pop(ordinal, None)
-            if old_pod is not None:
-                for ordinals in self._count_pod_and_yield_its_lists(pod_state_of(old_pod), count_change=-1):
-                    del ordinals[bisect_left(ordinals, ordinal)]
-                if pod_state_of(old_pod).is_running_and_ready:
-                    del self.ready_times[bisect_left(self.ready_times, (ready_since_ns(old_pod) or NEVER, ordinal))]
-                self.set_checked(ordinal)
-            if pod is not None:
-                self.pods[ordinal] = pod
-                for ordinals in self._count_pod_and_yield_its_lists(pod_state_of(pod), count_change=1):
-                    insort(ordinals, ordinal)
-                if pod_state_of(pod).is_running_and_ready:
-                    insort(self.ready_times, (ready_since_ns(pod) or NEVER, ordinal))
-                self.set_unchecked(ordinal)
+            self._replace(ordinal, pod)
+
+    def _replace(self, ordinal: int, pod: Object | None) -> None:
+        """An edit of a list moves all later entries, so only the lists that the Pod enters or leaves are touched."""
+        old_pod = self.pods.pop(ordinal, None)
+        before, after = self._entries(ordinal, old_pod), self._entries(ordinal, pod)
+        for name, (entries, entry) in before.items():
+            if name not in after:
+                del entries[bisect_left(entries, entry)]
+        for name, (entries, entry) in after.items():
+            if name not in before:
+                position = bisect_left(entries, entry)
+                entries[position:position] = (entry,)  # unlike ``insert``, this moves them as one block
+        self.created += _is_created(pod) - _is_created(old_pod)
+        if pod is None:
+            self.set_checked(ordinal)
+        else:
+            self.pods[ordinal] = pod
+            self.set_unchecked(ordinal)
 
     def follow_spec(self, stateful_set: Object) -> None:
         """Have the PVCs of all Pods checked again if the spec now gives them other owners."""
@@ -106,16 +112,24 @@ class PodIndex:
         """How many Pods have been ready for longer than ``min_ready_seconds``. They are the first in ``ready_times``."""
         return bisect_left(self.ready_times, (now_ns - min_ready_seconds * SECOND,)) if min_ready_seconds else len(self.ready)
 
-    def _count_pod_and_yield_its_lists(self, pod_state: PodState, count_change: int) -> Iterator[list[int]]:
-        """Add ``count_change`` to ``created`` if the Pod has a phase, and yield each list of ordinals that the Pod belongs in."""
-        yield self.ordinals
-        if not pod_state.is_healthy:
-            yield self.unhealthy
-        if pod_state.phase in TERMINAL_PHASES or not pod_state.has_identity:
-            yield self.needs_repair
-        if pod_state.phase:
-            self.created += count_change
-            if pod_state.is_running_and_ready:
-                yield self.ready
-            if not pod_state.is_terminating:
-                yield self.by_revision.setdefault(pod_state.revision, [])
+    def _entries(self, ordinal: int, pod: Object | None) -> dict[Hashable, tuple[list[Any], Any]]:
+        """Return each list that a Pod belongs in, with its entry there, under a name that changes if either does."""
+        if pod is None:
+            return {}
+        state = pod_state_of(pod)
+        found: dict[Hashable, tuple[list[Any], Any]] = {"all": (self.ordinals, ordinal)}
+        if not state.is_healthy:
+            found["unhealthy"] = self.unhealthy, ordinal
+        if state.phase in TERMINAL_PHASES or not state.has_identity:
+            found["repair"] = self.needs_repair, ordinal
+        if state.is_running_and_ready:
+            since_ns = ready_since_ns(pod) or NEVER
+            found["ready"] = self.ready, ordinal
+            found["ready since", since_ns] = self.ready_times, (since_ns, ordinal)
+        if state.phase and not state.is_terminating:
+            found["revision", state.revision] = self.by_revision.setdefault(state.revision, []), ordinal
+        return found
+
+
+def _is_created(pod: Object | None) -> bool:
+    return pod is not None and bool(pod_state_of(pod).phase)
