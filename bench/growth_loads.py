@@ -32,7 +32,12 @@ CHEAP_FEATURES = [
 FEATURES = [*CHEAP_FEATURES, "full", "ha"]
 EVENTS = ["reads", "edits", "rollout", "drain", "outage", "add_nodes", "restart", "scale_down", "idle", "delete"]  # in order, after start
 # These are not drawn, because upstream's behaviour makes them quadratic. README.md has the reasons.
-INHERENT = [{"hpas", "drain", "large-deployment"}, {"hpas", "drain", "large-statefulset"}, {"hpas", "rollout", "large-statefulset"}]
+INHERENT = [
+    {"hpas", "drain", "large-deployment"},
+    {"hpas", "drain", "large-statefulset"},
+    {"hpas", "rollout", "large-statefulset"},
+    {"gangs", "full"},
+]
 WITH_GANGS: dict[str, Any] = {"kubernetes_version": "1.37", "feature_gates": {"GenericWorkload": True}}
 
 

@@ -201,6 +201,16 @@ def test_one_pod_preempts_a_whole_group_only_if_the_group_says_so(mode, survivor
     assert (len(after["urgent"]), len(after.get("low", ()))) == (1, survivors)
 
 
+def test_a_gang_evicts_from_other_nodes_only_the_pods_that_its_anti_affinity_selects():
+    *prerequisites, member = gang("train", 1, "3", 1)
+    term = {"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "noisy"}}}
+    member["spec"]["affinity"] = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    with Cluster(nodes=[node("large", labels={"rack": "1"}), node("small", cpu="1", labels={"rack": "1"})], **GROUPS) as cluster:
+        cluster.apply(manifest("noisy", nodeName="small"), manifest("quiet", nodeName="small"))
+        cluster.run_for("20s").apply(*prerequisites, member)
+        assert sorted(placed(cluster.run_for("2m"))) == ["quiet", "train"]
+
+
 def test_a_pod_with_another_priority_than_its_group_waits_and_says_why():
     *prerequisites, member = gang("train", 1, "1", 1)
     del member["spec"]["priorityClassName"]

@@ -8,9 +8,11 @@ Upstream: pkg/scheduler/framework/preemption/podgrouppreemption.go.
 
 from collections.abc import Callable
 
+from kubesim.api.selectors import Selector
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.preemption.candidates import DisruptionBudgets, awaits_victims
 from kubesim.scheduler.preemption.groups import GroupVictims
+from kubesim.scheduler.preemption.node_check import filtering_selectors
 from kubesim.scheduler.state import POD_TERMS, SPREAD, PodInfo
 from kubesim.scheduler.trial import Trial
 
@@ -39,17 +41,23 @@ def preempt_for_group(engine: SchedulingEngine, members: list[PodInfo], place: C
         for pod, name in nodes.items():
             members_by_node.setdefault(name, []).append(pod)
         reads_other_nodes = any(pod.facts.features & (POD_TERMS | SPREAD) for pod in nodes)
+        selectors = filtering_selectors(nodes)
         for victim in victims if nodes else ():
             for info in victim.pods:
                 table.add_pod(info, node_of_victim[info])
             affected = {pod: info.node_name for info in victim.pods for pod in members_by_node.get(info.node_name, ())}
-            if reads_other_nodes or any(info.facts.has_pod_terms for info in victim.pods):
+            if (affected and reads_other_nodes) or any(_matters_elsewhere(info, selectors) for info in victim.pods):
                 affected = nodes
             if affected and not _all_fit(engine, affected):
                 for info in victim.pods:
                     table.remove_pod(info)
                 evicted += victim.pods
     return nodes, evicted
+
+
+def _matters_elsewhere(victim: PodInfo, selectors: list[Selector]) -> bool:
+    """Whether a victim may keep a member off another node than its own."""
+    return victim.facts.has_pod_terms or any(selector.matches(victim.labels) for selector in selectors)
 
 
 def _all_fit(engine: SchedulingEngine, nodes: Nodes) -> bool:

@@ -9,12 +9,13 @@ its ``filters`` are pairs of a filter plugin and its PreFilter result.
 Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
 
+from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 
 from kubesim._core.scheduler.nominator import Nominator
-from kubesim.api.selectors import selector_of
+from kubesim.api.selectors import Selector, selector_of
 from kubesim.scheduler.framework.contract import Scope
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state import HARD, PREFERRED_TERM, REQUIRED_ANTI_AFFINITY, PodInfo, compile_constraints
@@ -86,6 +87,16 @@ def fit_position(state: SignatureState) -> int:
     return -1
 
 
+def filtering_selectors(pods: Iterable[PodInfo]) -> list[Selector]:
+    """Return the distinct label selectors of some Pods' hard spread constraints and required terms."""
+    requirements = []
+    for pod in pods:
+        spread = compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
+        requirements += [constraint.requirements for constraint in spread]
+        requirements += [term.requirements for term in pod.facts.terms(pod.namespace) if term.kind != PREFERRED_TERM]
+    return list(map(selector_of, dict.fromkeys(requirements)))
+
+
 def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator, rows: list[int]) -> list[int] | None:
     """Return those of ``rows`` with a nominated Pod that may affect this Pod's filters other than through its resource requests.
 
@@ -101,8 +112,7 @@ def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator, 
     pod_reading_plugins = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
     if any(plugin.name not in modelled or plugin in state.framework.custom for plugin in pod_reading_plugins):
         return None
-    selectors = [selector_of(constraint.requirements) for constraint in spread]
-    selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != PREFERRED_TERM]
+    selectors = filtering_selectors([pod])
     port_numbers = {number for _, _, number in pod.facts.host_ports}
 
     def may_affect_pod(other: PodInfo) -> bool:
