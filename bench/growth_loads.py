@@ -37,6 +37,7 @@ INHERENT = [
     {"hpas", "drain", "large-statefulset"},
     {"hpas", "rollout", "large-statefulset"},
     {"gangs", "full"},
+    *({"devices", "full", each} for each in ("ports", "apart", "spread")),
 ]
 WITH_GANGS: dict[str, Any] = {"kubernetes_version": "1.37", "feature_gates": {"GenericWorkload": True}}
 
