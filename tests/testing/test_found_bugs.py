@@ -135,3 +135,14 @@ def test_a_surplus_pod_whose_deletion_was_lost_may_fail_without_a_back_off():
     for parallelism in (0, 1):
         cluster.run_for("10s").patch("Job", "work", {"spec": {"parallelism": parallelism}})
     assert sorted(pod["status"]["phase"] for pod in cluster.run_for("48s").list("Pod")) == ["Failed", "Running"]
+
+
+def test_a_stateful_set_goes_on_when_the_claim_of_a_former_pod_is_gone():
+    cluster = Cluster(nodes=1)
+    cluster.apply(workload("StatefulSet", "db", volumeClaimTemplates=CLAIMS, persistentVolumeClaimRetentionPolicy={"whenScaled": "Delete"}))
+    cluster.run_until_converged().patch("PersistentVolumeClaim", "data-db-0", {"metadata": {"finalizers": ["example.com/hold"]}})
+    for replicas in (0, 1):
+        cluster.scale("StatefulSet", "db", replicas)
+        assert cluster.run_for("1m").list("Pod") == []
+    cluster.patch("PersistentVolumeClaim", "data-db-0", {"metadata": {"finalizers": None}})
+    assert len(cluster.run_until_converged().list("Pod")) == 1

@@ -61,6 +61,7 @@ from kubesim.controllers.statefulset.claims import (
     in_range,
     missing_claims,
     ownership_updates,
+    stale_claim_to_set,
     templates_of,
     terminating_claim,
 )
@@ -93,7 +94,7 @@ class StatefulSetController(ControllerBase):
     watches: Mapping[str, Mapper] = {
         RESOURCE: enqueue_own_key,
         "pods": pod_mapper("StatefulSet", RESOURCE, selector_of),
-        CLAIMS: enqueue_nothing,
+        CLAIMS: stale_claim_to_set,
         REVISIONS: enqueue_nothing,
     }
     indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}

@@ -50,6 +50,15 @@ def claim_rules(stateful_set: Object) -> tuple[int, ...]:
     return (when_deleted, first_ordinal(stateful_set), replicas_of(stateful_set)) if when_scaled else (when_deleted,)
 
 
+@reads_fields()
+def stale_claim_to_set(view: View, old: Object | None, new: Object | None) -> list[str]:
+    """Enqueue a StatefulSet when the PVC of a former Pod is gone, since it may be waiting to create that Pod again."""
+    if old is None or new is not None:
+        return []
+    pod_names = [each["name"] for each in owner_references_of(old) if each["kind"] == "Pod"]
+    return [f"{old['metadata']['namespace']}/{name.rpartition('-')[0]}" for name in pod_names]
+
+
 class ClaimChanges:
     """A derived view that reports the next change of a PVC which can affect its owners."""
 
