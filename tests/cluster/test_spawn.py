@@ -99,6 +99,17 @@ def test_kr8s_finds_the_cluster(is_async):
         assert cluster.spawn(coroutine if is_async else plain).join() == ["node-1", "node-2"]
 
 
+def test_a_function_takes_no_idle_worker_of_anyio_from_outside():
+    to_thread = pytest.importorskip("anyio.to_thread")
+
+    async def read_the_clock():
+        return await to_thread.run_sync(time.time) - time.time()
+
+    asyncio.run(read_the_clock())
+    with Cluster(nodes=1) as cluster:
+        assert cluster.spawn(read_the_clock).join() == pytest.approx(0, abs=0.01)
+
+
 def test_no_virtual_time_passes_while_the_thread_of_kr8s_is_busy():
     portal = pytest.importorskip("kr8s._async_utils").Portal()
     is_busy = threading.Event()

@@ -62,6 +62,7 @@ class Runtime:
         # Threads and connections.
         self.threads: list[ProcessThread] = []
         self.unmanaged_threads: list[threading.Thread] = []  # started by the process, but running freely on the real clock
+        self.anyio_pool: object = None  # see ``patches/thread_pools.py``
         self.has_real_time_helpers = False  # the process has started or waited for a subprocess or an unmanaged thread
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
         self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made

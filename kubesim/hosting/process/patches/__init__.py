@@ -7,7 +7,7 @@ import atexit
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 
-from kubesim.hosting.process.patches import cleanup, clocks, locks, randomness, sockets
+from kubesim.hosting.process.patches import cleanup, clocks, locks, randomness, sockets, thread_pools
 from kubesim.hosting.process.patches.redirect import Redirects, SharedPatches, patched_attributes
 
 _redirects = Redirects(each for module in (clocks, locks, randomness, sockets, cleanup) for each in module.REPLACEMENTS)
@@ -22,6 +22,7 @@ def patched() -> Iterator[None]:
         randomness.installed(),
         cleanup.ports_recorded(),
         sockets.handovers_noted(),
+        thread_pools.installed(),
         _redirects,
     ):
         yield
@@ -33,4 +34,5 @@ atexit.register(patched.remove)  # the patches would fail once interpreter shutd
 def for_round() -> AbstractContextManager[None]:
     """Return the context of one round of a process, in which the patches hold whatever the test has mocked since the last one."""
     _redirects.renew()
+    thread_pools.renew()
     return clocks.without_mocks()
