@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from kubesim import Cluster
+from kubesim.api.meta import controller_of, finalizers_of, uid_of
 
 COMPONENTS = ("kube-controller-manager", "kube-scheduler")
 SECONDS = 30  # longer than any batching of a controller, and than the scheduler's longest back-off
@@ -33,12 +34,20 @@ def is_new_scale(old, budget):
     return has_same_pods and before["expectedPods"] != after["expectedPods"]
 
 
+def is_of_deleted_set(obj, deleted_uids):
+    """In a foreground deletion, each sync of a StatefulSet makes its revision again, as upstream, and the garbage collector deletes it."""
+    return obj.get("kind") == "ControllerRevision" and (controller_of(obj) or {}).get("uid") in deleted_uids
+
+
 @contextmanager
 def no_changes(server):
     changes = []
     budgets = {each["metadata"]["uid"]: each for each in server.peek_all("poddisruptionbudgets.policy")}
+    deleted_uids = {uid_of(each) for each in server.peek_all("statefulsets.apps") if "foregroundDeletion" in finalizers_of(each)}
 
     def record(now_ns, request, obj, revision):
+        if is_of_deleted_set(obj, deleted_uids):
+            return
         if is_change(request, obj) and not is_new_scale(budgets.get(obj["metadata"].get("uid")), obj):
             changes.append(f"{request.user}: {request.verb} {request.resource} {obj['metadata'].get('name')} {request.subresource}")
 

@@ -9,6 +9,7 @@ from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants
 from kubesim.testing.promises.at_rest import violations
 from tests.property.lifecycle import expose_to_api_faults
+from tests.resync import resync_cluster
 from tests.testing.test_promises import CLAIMS, OBJECTS
 
 
@@ -146,3 +147,12 @@ def test_a_stateful_set_goes_on_when_the_claim_of_a_former_pod_is_gone():
         assert cluster.run_for("1m").list("Pod") == []
     cluster.patch("PersistentVolumeClaim", "data-db-0", {"metadata": {"finalizers": None}})
     assert len(cluster.run_until_converged().list("Pod")) == 1
+
+
+def test_a_stateful_set_that_is_stuck_in_its_foreground_deletion_has_lost_no_wake_up():
+    cluster = Cluster(nodes=1)
+    cluster.apply(workload("StatefulSet", "db"))
+    cluster.run_until_converged().patch("Pod", "db-0", {"metadata": {"finalizers": ["example.com/hold"]}})
+    cluster.delete("StatefulSet", "db", propagationPolicy="Foreground")
+    resync_cluster(cluster.run_until_converged())
+    assert cluster.list("ControllerRevision") == []
