@@ -19,6 +19,8 @@ def is_change(request, obj):
     """A retry records Events and may renew the reasons in a Pod's condition. An HPA's status shows a history that a restart loses."""
     if request.resource.startswith(("events", "leases", "horizontalpodautoscalers")):
         return False
+    if request.user.startswith("system:node:"):  # kubelets are not restarted, and a crash loop goes on in the background
+        return False
     return not (request.user == "kube-scheduler" and request.subresource == "status" and not obj["status"].get("nominatedNodeName"))
 
 

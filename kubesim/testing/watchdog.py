@@ -55,7 +55,7 @@ class Watchdog(WriteObserver):
         self._check_generation(request, obj)
         if request.resource == "pods":
             # ``obj`` does not show whether the write has removed the Pod, so look up what is stored now.
-            self._check_pod(meta.key_of(obj), self._apiserver.peek("pods", metadata["namespace"], metadata["name"]))
+            self._check_pod(meta.key_of(obj), self._apiserver.peek("pods", metadata["namespace"], metadata["name"]), request.user)
 
     def _check_generation(self, request: Request, obj: Object) -> None:
         observed = (obj.get("status") or {}).get("observedGeneration")
@@ -67,7 +67,7 @@ class Watchdog(WriteObserver):
         assert observed >= self._observed_generations.get(uid, 0), GENERATION(f"observedGeneration went back to {observed}: {request!r}")
         self._observed_generations[uid] = observed
 
-    def _check_pod(self, key: str, pod: Object | None) -> None:
+    def _check_pod(self, key: str, pod: Object | None, user: str = "") -> None:
         """Check a Pod against its previous state, and update the indexes. ``pod`` is None if it was deleted."""
         old = self._pods.pop(key, None)
         if old is not None and (pod is None or meta.uid_of(old) != meta.uid_of(pod)):  # deleted, or created again under its name
@@ -77,7 +77,7 @@ class Watchdog(WriteObserver):
             return
         self._pods[key] = pod
         if old is not None:
-            self._check_transition(key, old, pod)
+            self._check_transition(key, old, pod, user)
         if is_terminal(pod):
             self._forget(key, pod)
         else:
@@ -91,14 +91,16 @@ class Watchdog(WriteObserver):
             if self._pod_by_ip.get(address) == key:
                 del self._pod_by_ip[address]
 
-    def _check_transition(self, key: str, old: Object, pod: Object) -> None:
+    def _check_transition(self, key: str, old: Object, pod: Object, user: str) -> None:
         """Check that a Pod keeps its node, and that its phase and restart counts never go back."""
         before = old["spec"].get("nodeName")
         after = pod["spec"].get("nodeName")
         assert not before or before == after, BINDING(f"Pod {key} went from {before} to {after}")
         old_phase, phase = ((each.get("status") or {}).get("phase", "Pending") for each in (old, pod))
         assert PHASE_ORDER[old_phase] <= PHASE_ORDER[phase], PHASES(f"the phase of Pod {key} went from {old_phase} to {phase}")
-        assert not is_terminal(old) or old_phase == phase, PHASES(f"Pod {key} left {old_phase}")
+        # As upstream, the Pod garbage collector decides from its cache. ``promises/nodes.py`` judges that write.
+        may_change = not is_terminal(old) or user == "pod-garbage-collector-controller"
+        assert may_change or old_phase == phase, PHASES(f"Pod {key} left {old_phase}")
         restarts = _restarts(old)
         for name, count in _restarts(pod).items():
             assert count >= restarts.get(name, 0), PHASES(f"the restart count of {name} in Pod {key} fell to {count}")

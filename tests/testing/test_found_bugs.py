@@ -5,6 +5,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.api.meta import controller_reference, with_metadata
 from kubesim.apiserver.requests import patch
+from kubesim.controllers.pod_gc import disruption_requests
 from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants
 from kubesim.testing.promises.at_rest import violations
@@ -156,3 +157,27 @@ def test_a_stateful_set_that_is_stuck_in_its_foreground_deletion_has_lost_no_wak
     cluster.delete("StatefulSet", "db", propagationPolicy="Foreground")
     resync_cluster(cluster.run_until_converged())
     assert cluster.list("ControllerRevision") == []
+
+
+def test_a_crash_loop_is_no_lost_wake_up():
+    cluster = Cluster(nodes=1)
+    cluster.apply(with_metadata(builders.pod(), annotations={"kubesim.dev/run-for": "5s", "kubesim.dev/exit-code": "1"}))
+    resync_cluster(cluster.run_for("2s"))
+    assert cluster.get("Pod", "alone")["status"]["containerStatuses"][0]["restartCount"] > 0
+
+
+def collect_a_pod_that_has_just_succeeded(event_delay):
+    cluster = ClusterMachine().cluster
+    expose_to_api_faults(cluster)
+    cluster.apply(builders.pod())
+    cluster.remove_node(cluster.run_until_converged().get("Pod", "alone")["spec"]["nodeName"])
+    cluster.inject("delay-event", resource="pods", delay=event_delay)
+    cluster.run_for("1s").patch("Pod", "alone", {"status": {"phase": "Succeeded"}}, subresource="status")
+    return cluster.run_for("3m").list("Pod")
+
+
+def test_the_pod_garbage_collector_may_fail_a_succeeded_pod_only_from_a_stale_cache(monkeypatch):
+    assert collect_a_pod_that_has_just_succeeded(event_delay="2m") == []
+    monkeypatch.setattr(f"{disruption_requests.__module__}.TERMINAL_PHASES", ())
+    with pytest.raises(AssertionError, match="has ended by itself"):
+        collect_a_pod_that_has_just_succeeded(event_delay="1s")
