@@ -29,7 +29,7 @@ FOR_CLIENTS = ["digital signature", "key encipherment", "client auth"]
 FOR_SERVERS = ["digital signature", "key encipherment", "server auth"]
 
 
-class Desk:
+class FakeAuthority:
     """An authority whose requests say in plain words who asks."""
 
     def __init__(self, requested: CsrSubject = NODE, may: Sequence[str] = ()) -> None:
@@ -73,8 +73,8 @@ def condition(type_: str) -> dict[str, Any]:
     return {"type": type_, "status": "True", "lastUpdateTime": format_time(NOW_NS)}
 
 
-def reconcile(controller: Any, desk: Desk, obj: dict[str, Any], now_ns: int = NOW_NS) -> Result:
-    controller.authority = desk
+def reconcile(controller: Any, fake_ca: FakeAuthority, obj: dict[str, Any], now_ns: int = NOW_NS) -> Result:
+    controller.authority = fake_ca
     found: Result = controller.reconcile("csr", Cache(obj), now_ns)
     return found
 
@@ -112,7 +112,7 @@ def test_what_a_kubelet_may_ask_for(requested: CsrSubject, usages: list[str], pu
 )
 def test_who_is_approved(may: list[str], obj: dict[str, Any], message: str | None) -> None:
     """TestHandle of sarapprove_test.go."""
-    actions = reconcile(CertificateApprover(), Desk(may=may), obj).actions
+    actions = reconcile(CertificateApprover(), FakeAuthority(may=may), obj).actions
     assert [each.obj["status"]["conditions"][-1]["message"] for each in actions] == ([message] if message else [])  # type: ignore[union-attr]
 
 
@@ -133,7 +133,7 @@ JANE = CsrSubject("jane", ["developers"])
 def test_what_is_signed(signer: str, usages: list[str], requested: CsrSubject, outcome: str | None) -> None:
     """TestHandle of signer_test.go: refused for good with SignerValidationFailure."""
     obj = request(signer, usages, conditions=[condition("Approved")])
-    actions = reconcile(CertificateSigner(), Desk(requested), obj).actions
+    actions = reconcile(CertificateSigner(), FakeAuthority(requested), obj).actions
     statuses = [each.obj["status"] for each in actions]  # type: ignore[union-attr]
     assert [status.get("certificate") or status["conditions"][-1]["message"] for status in statuses] == ([outcome] if outcome else [])
 
@@ -141,10 +141,10 @@ def test_what_is_signed(signer: str, usages: list[str], requested: CsrSubject, o
 @pytest.mark.parametrize(("seconds", "duration_ns"), [(None, 365 * DAY), (60, 10 * MINUTE), (7200, 2 * HOUR), (10**9, 365 * DAY)])
 def test_how_long_a_certificate_is_good(seconds: int | None, duration_ns: int) -> None:
     """TestSignerDuration."""
-    obj, desk = request(conditions=[condition("Approved")]), Desk()
+    obj, fake_ca = request(conditions=[condition("Approved")]), FakeAuthority()
     obj["spec"]["expirationSeconds"] = seconds
-    reconcile(CertificateSigner(), desk, obj)
-    assert desk.signed_ns == [duration_ns]
+    reconcile(CertificateSigner(), fake_ca, obj)
+    assert fake_ca.signed_ns == [duration_ns]
 
 
 @pytest.mark.parametrize(
@@ -159,14 +159,14 @@ def test_how_long_a_certificate_is_good(seconds: int | None, duration_ns: int) -
 def test_when_a_request_goes(status: dict[str, Any], end_ns: int) -> None:
     """TestCleanerWithApprovedExpiredCSR."""
     obj, cleaner = request(**status), CertificateCleaner()
-    assert reconcile(cleaner, Desk(), obj, NOW_NS + end_ns - SECOND).requeue_after_ns == SECOND + 1
-    (gone,) = reconcile(cleaner, Desk(), obj, NOW_NS + end_ns + 1).actions
+    assert reconcile(cleaner, FakeAuthority(), obj, NOW_NS + end_ns - SECOND).requeue_after_ns == SECOND + 1
+    (gone,) = reconcile(cleaner, FakeAuthority(), obj, NOW_NS + end_ns + 1).actions
     assert gone.verb == "delete"  # type: ignore[union-attr]
 
 
 def test_a_request_is_approved_once_its_user_has_the_permission() -> None:
-    approver, desk, obj = CertificateApprover(), Desk(), request()
-    desk.may = ()
-    assert reconcile(approver, desk, obj, NOW_NS + MINUTE) == Result((), MINUTE, is_background=True)
-    desk.may = ("nodeclient",)
-    assert reconcile(approver, desk, obj, NOW_NS + 2 * MINUTE).actions
+    approver, fake_ca, obj = CertificateApprover(), FakeAuthority(), request()
+    fake_ca.may = ()
+    assert reconcile(approver, fake_ca, obj, NOW_NS + MINUTE) == Result((), MINUTE, is_background=True)
+    fake_ca.may = ("nodeclient",)
+    assert reconcile(approver, fake_ca, obj, NOW_NS + 2 * MINUTE).actions

@@ -10,7 +10,7 @@ from kubesim.controllers.contract import Result
 from kubesim.controllers.persistentvolume_expander import PersistentVolumeExpander
 from kubesim.testing import ClusterMachine, builders
 from tests.cluster.test_storage import SNAPSHOT_CLASS, claim, driver, snapshot, user
-from tests.controllers.test_certificates import FOR_CLIENTS, FOR_SERVERS, Desk
+from tests.controllers.test_certificates import FOR_CLIENTS, FOR_SERVERS, FakeAuthority
 from tests.property.test_planted_bugs import plant
 
 ZONE = "topology.kubernetes.io/zone"
@@ -21,7 +21,7 @@ def pem(type_):
     return b64encode(f"-----BEGIN {type_}-----\nAAAA\n-----END {type_}-----\n".encode()).decode()
 
 
-class Authority(Desk):
+class Authority(FakeAuthority):
     def sign(self, *arguments):
         return pem("CERTIFICATE")
 

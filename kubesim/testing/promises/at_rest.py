@@ -39,7 +39,8 @@ def violations(objects: Lister, has_timers: bool = False) -> Iterator[str]:
         state = State(cluster.apiserver.peek_all, cluster.kernel.now_ns, cluster.config.release)
         state.lost_while_ready = _lost_while_ready(cluster)
         running = set() if is_from_dump(cluster) else set(cluster.parts.controller_names)
-        checks = [check for check in AT_REST if check.controller in running and (check.is_prompt or not has_timers)]
+        due = [check for check in AT_REST if check.is_prompt or not has_timers]
+        checks = [check for check in due if check.controller in running]
     for check in checks:
         yield from _run(check, state, objects)
 
