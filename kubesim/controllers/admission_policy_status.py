@@ -11,8 +11,6 @@ from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api import conditions, schema
-from kubesim.api.cel.errors import CompileError
-from kubesim.api.cel.types import DeclType
 from kubesim.api.kinds.registry import served_resources
 from kubesim.apiserver.requests import patch
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing, enqueue_own_key
@@ -21,6 +19,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
 if TYPE_CHECKING:  # few clusters have a policy
+    from kubesim.api.cel.types import DeclType
     from kubesim.api.kinds.parts.policy_expressions import Environment
 
 POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
@@ -80,8 +79,9 @@ def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
                 yield {"fieldRef": f"spec.validations[{index}].{name}", "warning": "\n".join(errors)}
 
 
-def _environment(spec: Object, types: Mapping[str, DeclType]) -> "Environment":
+def _environment(spec: Object, types: Mapping[str, "DeclType"]) -> "Environment":
     """Build the CEL environment for the given types, with the policy's variables declared."""
+    from kubesim.api.cel.errors import CompileError
     from kubesim.api.kinds.parts.policy_expressions import Environment
 
     environment = Environment(has_params=spec.get("paramKind") is not None, has_variables=True, types=types)
@@ -95,6 +95,8 @@ def _environment(spec: Object, types: Mapping[str, DeclType]) -> "Environment":
 
 def _type_errors(expression: str, environments: Mapping[GroupVersionKind, "Environment"]) -> Iterator[str]:
     """Yield an error message for each type against which the expression does not type-check."""
+    from kubesim.api.cel.errors import CompileError
+
     if not expression:
         return
     for type_, environment in environments.items():
@@ -159,7 +161,7 @@ def _param_type(kind: Object) -> GroupVersionKind:
     return GroupVersionKind(group, version, kind["kind"])
 
 
-def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> DeclType | None:
+def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> "DeclType | None":
     """Return the CEL type of a kind, or None without a schema. As upstream, the type name ends with the clock's nanoseconds."""
     from kubesim.api.crd.declared import declared
     from kubesim.api.crd.published import structural

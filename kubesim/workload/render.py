@@ -1,7 +1,6 @@
 """Render a kustomization or a chart with the user's own ``kubectl`` or ``helm``."""
 
 import shlex
-import subprocess
 from collections.abc import Sequence
 
 from kubesim.api.files import decode
@@ -12,6 +11,8 @@ SECONDS_MAX = 120
 
 def render(command: Sequence[str], source: str) -> str:
     """Run a command and return its output. Raises ManifestError when the program is missing, fails or takes too long."""
+    import subprocess  # few runs need it
+
     line = shlex.join(command)
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=SECONDS_MAX, check=False)

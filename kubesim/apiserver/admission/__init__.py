@@ -10,10 +10,12 @@ import importlib
 import pkgutil
 from collections.abc import Collection, Sequence
 from functools import cache, lru_cache
+from typing import TYPE_CHECKING
 
-from kubesim.apiserver.admission.chain import PROFILES_MAX
-from kubesim.apiserver.admission.contract import Plugin
+if TYPE_CHECKING:  # ``kubesim --help`` reads only the names
+    from kubesim.apiserver.admission.contract import Plugin
 
+PROFILES_MAX = 16  # the most profiles (lists of enabled plugins) whose plugins and lookup tables are cached
 NON_PLUGIN_MODULES = frozenset({"chain", "contract"})
 ORDER = (
     "NamespaceLifecycle",
@@ -59,7 +61,7 @@ def serve_profile(enabled: Collection[str], disabled: Collection[str]) -> tuple[
 
 
 @cache
-def find_plugins() -> dict[str, Plugin]:
+def find_plugins() -> dict[str, "Plugin"]:
     """The plugins of this folder by name. Raises ValueError when two files export the same name."""
     found: dict[str, Plugin] = {}
     for name in sorted(module.name for module in pkgutil.iter_modules(__path__)):
@@ -72,14 +74,14 @@ def find_plugins() -> dict[str, Plugin]:
     return found
 
 
-def choose_plugins(profile: Sequence[str | Plugin]) -> tuple[Plugin, ...]:
+def choose_plugins(profile: Sequence["str | Plugin"]) -> tuple["Plugin", ...]:
     """Resolve a profile of names or ``Plugin`` objects, keeping its order. Raises ValueError for an unknown name."""
     return _chosen_plugins(tuple(profile))
 
 
 # Equal profiles must get the same tuple object, because ``AdmissionChain`` caches its lookup tables by the tuple's identity.
 @lru_cache(PROFILES_MAX)
-def _chosen_plugins(profile: tuple[str | Plugin, ...]) -> tuple[Plugin, ...]:
+def _chosen_plugins(profile: tuple["str | Plugin", ...]) -> tuple["Plugin", ...]:
     found = find_plugins()
     unknown = [name for name in profile if isinstance(name, str) and name not in found]
     if unknown:

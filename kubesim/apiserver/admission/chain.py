@@ -12,13 +12,13 @@ from typing import Any
 from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.kinds.parts.pod_annotations import MIRROR
 from kubesim.api.memo import IdentityMemo, evict_if_full
+from kubesim.apiserver.admission import PROFILES_MAX
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
 CACHE_SIZE_MAX = 4096
-PROFILES_MAX = 16  # the most profiles (lists of enabled plugins) whose ``_Tables`` are cached
 PluginGroups = tuple[tuple[bool, tuple[Plugin, ...]], ...]  # consecutive mutating plugins, as (whether they are cacheable, the plugins)
 
 
