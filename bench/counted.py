@@ -69,13 +69,15 @@ def store(scale: float) -> float:
     return time.process_time() - start
 
 
-def quorum_puts(scale: float) -> float:
+def quorum_puts(scale: float, skips_idle_time: bool = True) -> float:
     """Eight clients write to three members."""
-    return quorum.cpu_seconds(quorum.puts, 1, True, round(1600 * scale))
+    return quorum.cpu_seconds(quorum.puts, 1, skips_idle_time, round(1600 * scale))
 
 
 COUNTED: dict[str, Callable[[float], float]] = {
     "rollout": partial(scaled_down, "simulated-rollout", 0.08),
+    "apps": partial(scaled_down, "cluster-apps", 0.05),
+    "apps-unrecorded": partial(scaled_down, "unrecorded", 0.05),
     "jobs": partial(scaled_down, "backlog", 0.25),
     "mixed-jobs": partial(scaled_down, "backlog-mixed", 0.25),
     "small-clusters": partial(scaled_down, "simulated-new", 0.1),
@@ -84,6 +86,7 @@ COUNTED: dict[str, Callable[[float], float]] = {
     "replay": replay,
     "store": store,
     "quorum": quorum_puts,
+    "quorum-no-skipping": partial(quorum_puts, skips_idle_time=False),
 }
 
 

@@ -89,12 +89,12 @@ def main(rounds: int) -> None:
     """
     hour = 1 / 24
     workloads = {
-        f"{PUTS:,} puts by {CLIENTS} clients": (puts,),
         "Three members, idle for an hour": (idle_quorum, hour),
         "Three control planes, idle for an hour": (idle_cluster, hour),
         "Three control planes lose a host and a node": (failures,),
     }
-    rows = []
+    # Skipping changes the cost of a put by less than timing can show; ``counted.py`` has both.
+    rows = [[f"{PUTS:,} puts by {CLIENTS} clients", figure(cpu_seconds(puts, rounds, True) * 1e3), ""]]
     for name, (work, *arguments) in workloads.items():
         skipped, full = cpu_seconds(work, rounds, True, *arguments), cpu_seconds(work, 1, False, *arguments)
         rows.append([name, figure(skipped * 1e3), figure(full * 1e3)])
