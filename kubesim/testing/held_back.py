@@ -36,6 +36,18 @@ def is_binding_refused(pod: Object) -> bool:
     return is_refusal(condition(pod, "PodScheduled").get("message") or "")
 
 
+def is_status_refused(objects: Lister, pod: Object) -> bool:
+    """Whether admission refuses the status that a Pod's kubelet sends. Such a Pod neither starts nor ends in the API."""
+    cluster = cluster_of(objects)
+    if cluster is None:
+        return False
+    try:
+        worker = cluster.parts.kubelets.worker(meta.namespace_of(pod), meta.name_of(pod))
+    except ValueError:  # no kubelet has it
+        return False
+    return is_refusal(worker.status_error)
+
+
 def awaits_finalizer(obj: Object) -> bool:
     """Whether a deleted object is kept by another finalizer than those of the garbage collector and the Job controller."""
     return meta.is_terminating(obj) and not BUILT_IN_FINALIZERS.issuperset(meta.finalizers_of(obj))
@@ -77,6 +89,8 @@ def _held_back_pods(objects: Lister, excuses_unschedulable: bool) -> Iterator[Ob
 
 def _is_pod_held_back(objects: Lister, pod: Object) -> bool:
     spec = pod["spec"]
+    if is_status_refused(objects, pod):
+        return True
     if not is_active(pod):
         return awaits_finalizer(pod)
     if is_binding_refused(pod) or _awaits_storage(objects, pod):

@@ -12,7 +12,7 @@ from kubesim.client.contract import Done
 from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.runner import ControllerManager
 from kubesim.observe.listener import WriteListener
-from kubesim.testing.held_back import awaits_finalizer, is_binding_refused, is_refusal
+from kubesim.testing.held_back import awaits_finalizer, is_binding_refused, is_refusal, is_status_refused
 from kubesim.testing.promises.admission import may_mutate
 from kubesim.testing.promises.state import CLAIMS, STATEFUL_SETS, controller_uid
 from kubesim.types import Object
@@ -81,8 +81,8 @@ class Retries(NamedTuple):
 def watch_retries(cluster: Cluster) -> Retries:
     """Run the cluster until each item has been retried, and judge each by its own errors."""
     manager = cluster.parts.controllers
-    has_refused_binding = any(map(is_binding_refused, cluster.objects("pods")))
-    if not has_refused_binding and not any(worker.queue.waiting_count for worker in manager.workers):
+    has_refused_pod = any(is_binding_refused(pod) or is_status_refused(cluster.objects, pod) for pod in cluster.objects("pods"))
+    if not has_refused_pod and not any(worker.queue.waiting_count for worker in manager.workers):
         return Retries(False, [])
     failures = _Failures(manager)
     with failures.recording():
@@ -93,7 +93,7 @@ def watch_retries(cluster: Cluster) -> Retries:
         if not any(_is_rightly_refused(cluster, *each) for each in failures.behind(item)) and not _awaits_deletion(cluster, item):
             cause = failed[-1][1].message if failed else "no request fails"
             unexplained.append(f"{item.controller} retries {item.key}: {cause}")
-    return Retries(is_quiet and bool(retried or has_refused_binding) and not unexplained, unexplained)
+    return Retries(is_quiet and bool(retried or has_refused_pod) and not unexplained, unexplained)
 
 
 def _is_retried(manager: ControllerManager, item: _Item, failed: list[tuple[Request, ApiError]]) -> bool:

@@ -13,6 +13,7 @@ from kubesim.selftest.lab import job, workload
 from kubesim.testing import ClusterMachine, builders, invariants, promises
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.themes import THEMES
+from kubesim.testing.held_back import is_status_refused
 from kubesim.testing.promises.contract import AT_REST, AT_WRITES
 from kubesim.testing.scripts import set_image
 
@@ -79,12 +80,34 @@ def add_webhook(cluster, resource, operation, response):
         ("pods", "DELETE"),
         ("replicasets", "UPDATE"),
         ("statefulsets/status", "UPDATE"),
+        ("pods/status", "UPDATE"),
     ],
 )
 def test_a_cluster_whose_webhook_refuses_passes(resource, operation):
     machine = ClusterMachine()
     add_webhook(machine.cluster, resource, operation, {"allowed": False})
     go_through_changes(machine)
+
+
+@pytest.mark.slow
+def test_a_webhook_may_begin_to_refuse_the_status_of_running_pods():
+    machine = ClusterMachine()
+    machine.cluster.apply(OBJECTS)
+    machine.pass_time("1m")
+    add_webhook(machine.cluster, "pods/status", "UPDATE", {"allowed": False})
+    go_through_changes(machine)
+
+
+def test_a_refused_status_excuses_its_pod_only_until_it_is_accepted():
+    cluster = Cluster(nodes=1)
+    add_webhook(cluster, "pods/status", "UPDATE", {"allowed": False})
+    cluster.apply(builders.pod("web"))
+    cluster.run_for("1m")
+    assert is_status_refused(cluster.objects, cluster.get("Pod", "web"))
+    cluster.delete("ValidatingWebhookConfiguration", "hook")
+    pod = cluster.run_for("10s").get("Pod", "web")
+    assert pod["status"]["phase"] == "Running"
+    assert not is_status_refused(cluster.objects, pod)
 
 
 @pytest.mark.slow

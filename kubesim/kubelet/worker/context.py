@@ -92,6 +92,7 @@ class PodContext:
         "node",
         "pod",
         "state",
+        "status_error",
         "stdout",
         "sync_id",
         "traffic_memory",
@@ -110,6 +111,7 @@ class PodContext:
         self.state = PodState(pod, parsed)
         self.sync_id = 0
         self.is_status_queued = self.is_status_in_flight = self.is_static = False
+        self.status_error = ""  # why the last status update has failed
         self.is_delete_pending = False  # whether to delete the API object once the final status is written
         self.allocated: ParsedPodSpec | None = None
         self.mount_wait_messages: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for

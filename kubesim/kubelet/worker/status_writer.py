@@ -59,6 +59,7 @@ class StatusWriter(PodContext):
             self._write_failed(outcome)
             return
         self.pod = outcome
+        self.status_error = ""
         if self.state.dirty:
             self.queue_status()
         elif self.is_delete_pending:
@@ -68,16 +69,18 @@ class StatusWriter(PodContext):
         if error.reason == "NotFound" or self.state.gone:
             self.state.dirty = False
             return
-        if error.code in (400, 422) and " denied " not in error.message:  # a webhook or a policy may refuse it with these codes too
+        is_denied = " denied " in error.message  # by a webhook or a policy, which may choose any code
+        if error.code in (400, 422) and not is_denied:
             raise AssertionError(f"the apiserver refuses the status of Pod {self.namespace}/{self.name}: {error}")
         self.state.dirty = True
+        self.status_error = error.message
         if error.reason == "Conflict":
             self.is_status_in_flight = True
             request = get("pods", self.namespace, self.name)
             request.user = self.node.user
             self.node.link.send(request, self._on_read_again)
         else:
-            self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
+            self.node.kernel.after(SYNC_PERIOD_NS if is_denied else WRITE_RETRY_NS, self.queue_status)
 
     def _on_read_again(self, outcome: Any) -> None:
         self.is_status_in_flight = False
