@@ -35,6 +35,7 @@ DIRECTIVES = {
     "cdivision": not DEBUG,
     "embedsignature": True,
     "auto_pickle": False,
+    "emit_code_comments": DEBUG,
 }
 COMPILE_ARGS = ["-O1", "-g", "-UNDEBUG", "-ffp-contract=off"] if DEBUG else ["-O1", "-g0", "-ffp-contract=off"]
 LINK_ARGS = ["-fsanitize=address"] if DEBUG and sys.platform == "linux" else []  # elsewhere, its runtime is not as easily preloaded
@@ -61,7 +62,12 @@ OPTIMIZED = {
 }
 # These flags shorten the build and change no workload's instructions by 1 %. Each is used only if the compiler accepts it.
 COLD_INIT = '-DCYTHON_SMALL_CODE=__attribute__((optimize("O0")))'  # a module's init code runs once, and is a sixth of all code
-SKIPPED_PASSES = "schedule-insns2 tree-pta ipa-modref dse tree-dse gcse tree-pre tree-vrp code-hoisting tree-bit-ccp rerun-cse-after-loop"
+# Generated code needs no trace of each macro in a warning, and no check of its indentation.
+CHEAPER_PARSING = ["-pipe", "-ftrack-macro-expansion=0", "-Wno-misleading-indentation"]
+SKIPPED_PASSES = """
+schedule-insns2 tree-pta ipa-modref dse tree-dse gcse tree-pre tree-vrp code-hoisting tree-bit-ccp rerun-cse-after-loop
+crossjumping tree-tail-merge ipa-icf ipa-vrp ipa-bit-cp
+"""
 FEWER_PASSES = [*(f"-fno-{name}" for name in SKIPPED_PASSES.split()), "-fira-region=one"]  # not for -O3, whose loops need them
 PROBE = """
 #ifdef CYTHON_SMALL_CODE
@@ -71,7 +77,7 @@ int probe(void) { return 0; }
 """
 METADATA_COMMANDS = {"sdist", "egg_info", "dist_info"}  # need no C files; MANIFEST.in puts the Cython sources into the sdist
 SHARED = "kubesim._core._cython"  # what Cython needs in every module, compiled once
-OPTIONS = repr((Cython.__version__, DIRECTIVES, COMPILE_ARGS, OPTIMIZED, COLD_INIT, FEWER_PASSES))
+OPTIONS = repr((Cython.__version__, DIRECTIVES, COMPILE_ARGS, OPTIMIZED, COLD_INIT, CHEAPER_PARSING, FEWER_PASSES))
 BUILT_WITH = Path("build/options.txt")  # file times do not show that the options differ, as they do after a checked build
 CORE = Path("kubesim/_core")
 
@@ -114,9 +120,10 @@ class Build(build_ext):
 
     def add_cheaper_flags(self) -> None:
         """Give each module the flags that shorten its build."""
-        accepted = {flag for flag in (COLD_INIT, *FEWER_PASSES) if accepts(self.compiler.compiler_so, flag)}
+        for_all = [COLD_INIT, *CHEAPER_PARSING]
+        accepted = {flag for flag in (*for_all, *FEWER_PASSES) if accepts(self.compiler.compiler_so, flag)}
         for extension in self.extensions:
-            wanted = [COLD_INIT] if "-O3" in extension.extra_compile_args else [COLD_INIT, *FEWER_PASSES]
+            wanted = for_all if "-O3" in extension.extra_compile_args else [*for_all, *FEWER_PASSES]
             extension.extra_compile_args = [*extension.extra_compile_args, *(flag for flag in wanted if flag in accepted)]
 
     def build_extension(self, extension: Extension) -> None:
