@@ -87,8 +87,13 @@ cdef str joined_column(const char *text, const int32_t *ends, Py_ssize_t column,
     for row in range(count // column_count if size else 0):  # the empty string is shared
         cell = row * column_count + column
         start = cell_start(text, ends[cell])
-        output = copy_cell(output, text + start, ends[cell + 1] - start, min(output_end - output, ends[count] - start))
+        output = copy_cell(output, text + start, ends[cell + 1] - start, min(bytes_between(output, output_end), ends[count] - start))
     return joined
+
+
+@cython.overflowcheck(False)  # Cython would pass the pointers to a check of integers, which gcc 14 refuses
+cdef inline Py_ssize_t bytes_between(const char *start, const char *end) noexcept:
+    return end - start
 
 
 cdef inline char *copy_cell(char *output, const char *cell, Py_ssize_t size, Py_ssize_t room) noexcept:
@@ -213,7 +218,7 @@ def take_cells(str cells not None, const int64_t[::1] rows not None, Py_ssize_t 
         if size > 1:  # the empty string is shared
             for index in range(first, end):
                 row = rows[index]
-                room = min(output_end - output, len(cells) - starts[row])
+                room = min(bytes_between(output, output_end), len(cells) - starts[row])
                 output = copy_cell(output, text + starts[row], starts[row + 1] - starts[row] - 1, room)
         chunks.append(chunk)
         first = end
