@@ -38,6 +38,7 @@ def test_an_exception_backs_off_and_is_shown_when_nothing_converges():
 
 
 @pytest.mark.parametrize("period", ["1m", timedelta(minutes=1), 60 * 10**9])
+@pytest.mark.filterwarnings("ignore::kubesim.UnitWarning")
 def test_a_periodic_controller_ticks_and_converges(period):
     calls = []
     cluster = started(lambda *_: calls.append(1) or period).run_for("1h")

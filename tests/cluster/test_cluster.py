@@ -5,7 +5,6 @@ import weakref
 import pytest
 
 from kubesim import ApiError, Cluster, NotConverged
-from kubesim.kernel.time import SECOND
 from kubesim.testing.builders import deployment, node, pod, rolling, service
 from kubesim.testing.invariants import broken
 from kubesim.testing.scripts import set_image
@@ -22,7 +21,7 @@ def test_time_stands_still_between_calls() -> None:
     assert phases(cluster) == {}
     cluster.run_for("90s")
     assert cluster.now == "2026-01-01T00:01:30Z"
-    assert cluster.run_for(SECOND).virtual_seconds == 91
+    assert cluster.run_for("1s").virtual_seconds == 91
     assert phases(cluster) == {"Running": 3}
 
 

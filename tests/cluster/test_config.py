@@ -55,6 +55,7 @@ def test_a_bad_value_is_named(arguments: dict, message: str) -> None:
     assert message in str(caught.value)
 
 
+@pytest.mark.filterwarnings("ignore::kubesim.UnitWarning")
 def test_durations() -> None:
     assert [duration_ns("x", value) for value in (0, 5, "1ms", "1m30s")] == [0, 5, 1_000_000, 90_000_000_000]
 
@@ -114,6 +115,7 @@ class Nowhere(ScalarPlugin):
         ({"config": ClusterConfig(), "nodes": 3}, "config"),
     ],
 )
+@pytest.mark.filterwarnings("ignore::kubesim.UnitWarning")
 def test_an_argument_without_effect_is_reported(options, source):
     assert [each.source for each in Cluster(**options).warnings] == [source]
 

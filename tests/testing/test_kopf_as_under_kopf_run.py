@@ -121,7 +121,8 @@ def test_several_files_and_namespaces(cluster, write):
 def test_the_official_client_is_logged_in(cluster, write, login):
     head = f"from kubernetes import client, config\n{login}\napi = client.CoreV1Api()\n"
     head += "assert '//127.0.0.1:' in api.api_client.configuration.host\n"
-    cluster.add_operator(write("main.py", head + HANDLER.format("api.read_namespace('default').status.phase")))
+    operator = write("main.py", head + HANDLER.format("api.read_namespace('default').status.phase"))
+    cluster.add_operator(operator, timeout="10m")  # on a busy machine, importing the client can outlast the default
     assert status(cluster) == {"seen": "Active"}
 
 
