@@ -22,6 +22,7 @@ import re
 from collections import deque
 from collections.abc import Iterator
 from functools import cache, lru_cache
+from itertools import islice
 from operator import is_
 from sys import intern
 from typing import Any, NamedTuple
@@ -380,13 +381,14 @@ def _definition_problems(value: Any, field_type: Field, location: _LinkedPath) -
 def check(obj: Any, name: str) -> list[Problem]:
     """Check a decoded manifest against a definition: types, numbers in range, quantities, times, unknown fields.
 
-    Returns at most PROBLEMS_MAX problems in the order of the manifest; none for a definition that the schema does not have.
+    Returns the first PROBLEMS_MAX problems in the order of the manifest; none for a definition that the schema does not have.
+    The first wrong type is always among them or follows them, since callers that drop unknown fields must still refuse it.
     """
-    found: list[Problem] = []
-    for problem in _problems(obj, Field("@", ref=name), None):
-        found.append(problem)
-        if len(found) == PROBLEMS_MAX:
-            break
+    problems = _problems(obj, Field("@", ref=name), None)
+    found = list(islice(problems, PROBLEMS_MAX))
+    if len(found) == PROBLEMS_MAX and all(problem.kind != "type" for problem in found):
+        wrong_types = (problem for problem in problems if problem.kind == "type")
+        found.extend(islice(wrong_types, 1))
     return found
 
 

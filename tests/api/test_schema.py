@@ -123,6 +123,13 @@ def test_only_so_many_problems_are_reported() -> None:
     assert len(schema.check({f"x{number}": 1 for number in range(1000)}, POD)) == schema.PROBLEMS_MAX
 
 
+@pytest.mark.parametrize("count", [schema.PROBLEMS_MAX - 1, schema.PROBLEMS_MAX, 1000])
+def test_unknown_fields_do_not_hide_a_wrong_type(count: int) -> None:
+    unknown = {f"x{number}": 1 for number in range(count)}
+    problems = schema.check(unknown | container(resources={"limits": {"cpu": "many"}}, image=7), POD)
+    assert [problem.path for problem in problems if problem.kind == "type"] == ["spec.containers[0].resources.limits.cpu"]
+
+
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
 def test_every_kind_has_its_schema(kind: Any) -> None:
     known = schema.definition(kind.schema)
