@@ -277,14 +277,12 @@ class Kubelets(SharedState):
         return worker
 
     def waiting(self) -> list[tuple[str, str]]:
-        """The (namespace/name, reason) of each Pod that waits for a volume or an IP, by node and in order of arrival. O(Pods)."""
+        """The (namespace/name, reason) of each Pod that waits for a volume, an IP or a status update, by node and arrival. O(Pods)."""
         return [
             (f"{worker.namespace}/{worker.name}", reason)
             for agent in self.nodes.values()
             for worker in agent.workers.values()
-            for reason in (
-                (NO_POD_IP_MESSAGE,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.mount_wait_messages
-            )
+            for reason in _wait_reasons(worker)
         ]
 
     def expect_retries(self) -> None:
@@ -311,3 +309,12 @@ class Kubelets(SharedState):
         worker = self.worker(namespace, name)
         disruption_message = ""  # the Pod gets no DisruptionTarget condition
         worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, disruption_message))
+
+
+def _wait_reasons(worker: PodWorker) -> tuple[str, ...]:
+    """Why a Pod waits, where its status in the API does not show it."""
+    if worker.status_error:
+        return (f"updating the Pod's status fails: {worker.status_error}",)
+    if worker.state.sandbox_failures and not worker.state.sandbox:
+        return (NO_POD_IP_MESSAGE,)
+    return worker.mount_wait_messages

@@ -104,6 +104,8 @@ def test_a_refused_status_excuses_its_pod_only_until_it_is_accepted():
     cluster.apply(builders.pod("web"))
     cluster.run_for("1m")
     assert is_status_refused(cluster.objects, cluster.get("Pod", "web"))
+    (wait,) = cluster.waits()
+    assert "updating the Pod's status fails: admission webhook" in str(wait)
     cluster.delete("ValidatingWebhookConfiguration", "hook")
     pod = cluster.run_for("10s").get("Pod", "web")
     assert pod["status"]["phase"] == "Running"
