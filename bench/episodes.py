@@ -1,4 +1,4 @@
-"""Short replays and vector environments, against hand-written loops that make the same choices; and the memory of many episodes."""
+"""Short replays and vector environments, against plain loops that make the same choices; and the memory of many episodes."""
 
 import gc
 import os
