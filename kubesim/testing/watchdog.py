@@ -185,28 +185,31 @@ def is_terminal(pod: Object) -> bool:
 
 def requests(pod: Object) -> dict[str, int]:
     """Return a Pod's requests in billionths of a unit: the sum of its containers or its largest init container, plus overhead."""
-    total: Counter[str] = Counter()
-    for container in pod["spec"]["containers"]:
-        total.update(_container_requests(container))
-    sidecars: Counter[str] = Counter()
-    init_peak: Counter[str] = Counter()
-    for container in pod["spec"].get("initContainers") or ():
-        amounts = _container_requests(container)
-        if container.get("restartPolicy") == "Always":  # a sidecar keeps running alongside later containers
-            sidecars.update(amounts)
-        else:
-            init_peak |= sidecars + Counter(amounts)  # | takes the larger amount of each resource
-    total = (total + sidecars) | init_peak
-    total.update(_parsed(pod["spec"].get("overhead")))
-    return dict(total)
+    spec = pod["spec"]
+    total: dict[str, int] = {}
+    init_peaks = []
+    for container in spec.get("initContainers") or ():
+        is_sidecar = container.get("restartPolicy") == "Always"
+        running = total if is_sidecar else dict(total)  # a sidecar keeps running alongside later containers
+        _add(running, _container_requests(container))
+        if not is_sidecar:
+            init_peaks.append(running)
+    for container in spec["containers"]:
+        _add(total, _container_requests(container))
+    for peak in init_peaks:
+        total |= {name: amount for name, amount in peak.items() if amount > total.get(name, 0)}
+    _add(total, spec.get("overhead") or {})
+    return total
 
 
-def _container_requests(container: Object) -> dict[str, int]:
-    return _parsed((container.get("resources") or {}).get("requests"))
+def _container_requests(container: Object) -> Object:
+    return (container.get("resources") or {}).get("requests") or {}
 
 
-def _parsed(amounts: Object | None) -> dict[str, int]:
-    return {name: quantity.parse(str(text)).nanos for name, text in (amounts or {}).items()}
+def _add(total: dict[str, int], quantities: Object) -> None:
+    for name, text in quantities.items():
+        if amount := quantity.parse(str(text)).nanos:
+            total[name] = total.get(name, 0) + amount
 
 
 def overcommitted(node: Object, pods: list[Object]) -> str:
@@ -214,11 +217,13 @@ def overcommitted(node: Object, pods: list[Object]) -> str:
     allocatable = (node.get("status") or {}).get("allocatable") or {}
     if "pods" in allocatable and len(pods) > int(allocatable["pods"]):
         return f"{len(pods)} Pods of at most {allocatable['pods']}"
-    used: Counter[str] = Counter()
+    used: dict[str, int] = defaultdict(int)
     for pod in pods:
         # An extended resource that the Pod gets through a ResourceClaim takes nothing from the node's allocatable amounts.
         from_devices = resources_from_devices(pod)
-        used.update({name: amount for name, amount in requests(pod).items() if name not in from_devices})
+        for name, amount in requests(pod).items():
+            if name not in from_devices:
+                used[name] += amount
     for name, amount in used.items():
         capacity = quantity.parse(str(allocatable.get(name, "0"))).nanos
         if amount > capacity:

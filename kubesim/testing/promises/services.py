@@ -4,7 +4,7 @@ from kubesim.api import meta
 from kubesim.testing import rules
 from kubesim.testing.promises.contract import Problems, Promises, wrong_fields
 from kubesim.testing.promises.state import SLICES, State, Unknown
-from kubesim.testing.promises.terms import describe, field, has, selects
+from kubesim.testing.promises.terms import describe, field, has
 from kubesim.testing.watchdog import is_terminal
 from kubesim.types import Object
 
@@ -24,9 +24,7 @@ def _slices_of(state: State, service: Object, manager: str = "endpointslice-cont
 
 
 def _address(service: Object, pod: Object) -> str:
-    """Return a Pod's address in the first IP family of a Service, or "" if the Pod is no endpoint."""
-    if not selects(service, pod) or is_terminal(pod):
-        return ""
+    """Return a Pod's address in the first IP family of a Service, or "" if it has none."""
     is_ipv6 = _family(service) == "IPv6"
     return next((each["ip"] for each in pod["status"].get("podIPs") or () if (":" in each["ip"]) == is_ipv6), "")
 
@@ -57,7 +55,9 @@ def _published_ports(holder: Object) -> set[tuple[str, int]]:
 
 def _members(state: State, service: Object) -> dict[str, Object]:
     """Return the Pods that are endpoints, by uid. Upstream's two controllers differ on a Pod whose node is gone."""
-    pods = {meta.uid_of(pod): pod for pod in state.all("pods", service) if _address(service, pod)}
+    selector = (service["spec"].get("selector") or {}).items()
+    selected = [pod for pod in state.all("pods", service) if selector and selector <= meta.labels_of(pod).items()]
+    pods = {meta.uid_of(pod): pod for pod in selected if not is_terminal(pod) and _address(service, pod)}
     if any(state.get("nodes", pod["spec"].get("nodeName", "")) is None for pod in pods.values()):
         raise Unknown
     return pods
