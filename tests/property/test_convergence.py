@@ -188,6 +188,31 @@ def test_the_cluster_converges_after_pulls_have_failed_for_minutes():
     machine.teardown()
 
 
+@pytest.mark.parametrize("has_too_many", [False, True])
+def test_an_autoscaler_may_follow_its_pods_against_its_metric(has_too_many):
+    """Upstream multiplies the ratio by the ready Pods. So too few busy ones make it scale down, and too many idle ones up."""
+    metric = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 100}}}
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    spec = {"scaleTargetRef": target, "maxReplicas": 8, "metrics": [metric], "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}
+    machine = ClusterMachine()
+    cluster = machine.cluster
+    cluster.apply(deployment("web", 1, cpu="100m"))
+    if has_too_many:
+        extra = deployment("extra", 3, cpu="100m")
+        extra["spec"]["template"]["metadata"]["labels"] = extra["spec"]["selector"]["matchLabels"] = {"app": "web", "track": "extra"}
+        cluster.apply(extra)
+        cluster.set_demand("Deployment", "extra", cpu="150m")
+    else:
+        cluster.run_for("1m")
+        cluster.apply({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "one"}, "spec": {"hard": {"pods": "1"}}})
+        cluster.run_for("1m").scale("Deployment", "web", 3)
+    cluster.set_demand("Deployment", "web", cpu="50m" if has_too_many else "200m")
+    cluster.run_for("10m")
+    cluster.apply({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}, "spec": spec})
+    cluster.run_for("20s")
+    assert cluster.get("Deployment", "web")["spec"]["replicas"] == 2
+
+
 def run_with_faults_of_components(seed, data, fault_count):
     """Return the end state, and how many objects of each resource and name prefix were ever created."""
     machine = Faults()

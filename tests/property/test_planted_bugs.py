@@ -70,3 +70,10 @@ def test_a_planted_bug_is_noticed(monkeypatch, bug):
     with pytest.raises(AssertionError, match=rf"\b{rule}: "):
         for seed in range(first_seed, first_seed + SEEDS):
             live(lifecycle(theme, seed))
+
+
+@pytest.mark.parametrize(("direction", "seed"), [("down", 0), ("up", 11)])
+def test_scaling_against_the_metric_is_noticed_at_the_write(monkeypatch, direction, seed):
+    plant(monkeypatch, "horizontal_pod_autoscaler.replicas:PodsEstimate.replicas", "ceil(damped *", "ceil(1 / max(damped, 0.1) *")
+    with pytest.raises(AssertionError, match=rf"E20: .* has scaled {direction} at"):
+        live(lifecycle("HorizontalPodAutoscaler", seed))

@@ -80,14 +80,22 @@ def _usage_ratio(autoscaler: Object) -> float:
 def _scales_towards_the_target(state: State, write: Write) -> Problems:
     autoscaler = write.new
     before, after = count(autoscaler, "currentReplicas"), count(autoscaler, "desiredReplicas")
-    if not state.earlier or before != _clamp(autoscaler, before):
+    if not state.earlier or before != _clamp(autoscaler, before) or after == before:
         return
     if after < before and any(not each.get("type") for each in field(autoscaler, "status", "currentMetrics", default=())):
         yield "has scaled down while a metric is missing"
-    elif after < before and _usage_ratio(autoscaler) >= 1 - TOLERANCE:
-        yield f"has scaled down at {_usage_ratio(autoscaler):.2f} of its target"
-    elif after > before and "behavior" in autoscaler["spec"] and _usage_ratio(autoscaler) <= 1 + TOLERANCE:
-        yield f"has scaled up at {_usage_ratio(autoscaler):.2f} of its target"
+        return
+    # Upstream multiplies the ratio by the Pods, not by the replicas. So missing or surplus Pods may reverse the direction.
+    ratio = _usage_ratio(autoscaler)
+    if after < before and ratio >= 1 - TOLERANCE and _active_count(state, autoscaler) >= before:
+        yield f"has scaled down at {ratio:.2f} of its target"
+    if after > before and "behavior" in autoscaler["spec"] and ratio <= 1 + TOLERANCE and _active_count(state, autoscaler) <= before:
+        yield f"has scaled up at {ratio:.2f} of its target"
+
+
+def _active_count(state: State, autoscaler: Object) -> int:
+    target = _target(state, autoscaler)
+    return sum(is_active(pod) and selects(target, pod) for pod in state.all("pods", target))
 
 
 @promises.at_rest(rules.AUTOSCALING)
