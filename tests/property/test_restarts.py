@@ -185,6 +185,9 @@ class Restarts(RuleBasedStateMachine):
         """A new member takes the address of a removed one, if there is any."""
         newest = self.site.servers[-1]
         if newest not in self.voters:
+            leader = self.site.leader.member.node.raft
+            progress = leader.tracker.progress[newest.member_id]  # as etcd, the leader refuses while too many entries are unacknowledged
+            self.site.run_until(lambda: progress.match == leader.log.last_index, "the learner acknowledges the leader's whole log")
             self.call("Cluster/MemberPromote", ID=newest.member_id)
             return
         name = min({"m0", "m1", "m2", "m3"} - {server.name for server in self.site.servers})
