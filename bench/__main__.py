@@ -111,7 +111,8 @@ def table(results: dict[str, Object]) -> str:
     head = ["workload", "what", "nodes", "Pods", "CPU s", "Pods/s", "MB", "CPU per Pod", "speed-up over the baseline"]
     width = len(head) - all("baseline_seconds" not in result for result in results.values())
     rows = [_cells(name, result, results)[:width] for name, result in results.items()]
-    versions = "".join(f" {result['versions']}." for result in results.values() if "versions" in result)
+    peers = dict.fromkeys(result["versions"] for result in results.values() if "versions" in result)
+    versions = "".join(f" {peer}." for peer in peers)
     return f"{markdown(head[:width], rows)}\n\nPython {platform.python_version()}, {os.cpu_count()} {platform.machine()} cores.{versions}"
 
 
