@@ -213,6 +213,17 @@ def test_an_autoscaler_may_follow_its_pods_against_its_metric(has_too_many):
     assert cluster.get("Deployment", "web")["spec"]["replicas"] == 2
 
 
+def test_a_new_schedule_does_not_hide_that_a_job_has_gone():
+    template = {"spec": job("work")["spec"]}
+    spec = {"schedule": "1 * * * *", "jobTemplate": template}
+    cluster = Cluster(nodes=0, watch_latency="300ms")  # both changes then reach one reconcile
+    cluster.apply({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "hourly"}, "spec": spec})
+    [active] = cluster.run_for("2m").get("CronJob", "hourly")["status"]["active"]
+    cluster.delete("Job", active["name"])
+    cluster.patch("CronJob", "hourly", {"spec": {"schedule": "30 * * * *"}})
+    assert "active" not in cluster.run_for("10s").get("CronJob", "hourly")["status"]
+
+
 def run_with_faults_of_components(seed, data, fault_count):
     """Return the end state, and how many objects of each resource and name prefix were ever created."""
     machine = Faults()

@@ -67,12 +67,14 @@ class CronJobController(ControllerBase):
 
     def __init__(self) -> None:
         self._schedules: dict[str, tuple[str, ...]] = {}  # key -> uid, schedule and zone as last seen
+        self._job_states: dict[str, dict[str, str]] = {}  # key -> the uid of each Job -> how it had finished when last seen
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Sync a CronJob. The cost is linear in the number of its Jobs."""
         cronjob = view.get(RESOURCE, key)
         if cronjob is None:
             self._schedules.pop(key, None)
+            self._job_states.pop(key, None)
             return DONE
         uid, spec = cronjob["metadata"]["uid"], cronjob["spec"]
         current = (uid, spec["schedule"], spec.get("timeZone") or "")
@@ -80,8 +82,11 @@ class CronJobController(ControllerBase):
         self._schedules[key] = current
         jobs = list(view.indexed(JOBS, "controller", uid).values())
         sync = _Sync(cronjob, jobs, now_ns)
+        job_states = {job["metadata"]["uid"]: finished_as for job, finished_as in sync.jobs}
+        has_job_event = job_states != self._job_states.get(key)  # as upstream, that asks for a whole sync whatever the schedule
+        self._job_states[key] = job_states
         is_same_cronjob = previous[0] == uid
-        if previous != current and is_same_cronjob and not spec.get("suspend"):
+        if previous != current and is_same_cronjob and not has_job_event and not spec.get("suspend"):
             return sync.result_after_schedule_change()
         return sync.result()
 
