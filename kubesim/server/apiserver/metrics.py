@@ -42,7 +42,7 @@ DURATION_BUCKETS_SECONDS = (
     45.0,
     60.0,
 )
-PENDING_MAX = 64  # how many completed requests are buffered before they are added to the Prometheus series
+PENDING_MAX = 512  # how many completed requests are buffered before they are added to the Prometheus series
 VERB_LABELS = {"create": "POST", "update": "PUT"}
 APPLY_CONTENT_TYPE = "application/apply-patch"
 LabelValues = tuple[str, ...]  # a value for each label in LABEL_NAMES

@@ -88,14 +88,10 @@ class Routes:
 
     def is_plain_404(self, target: Target) -> bool:
         """Whether a path gets a plain-text 404: its group has custom resources, but not this version, resource or scope."""
-        if not any(route.group == target.group and route.is_custom for route in self._routes.values()):
-            return False
         route = self._routes.get((target.group, target.version, target.resource))
-        if route is None:
-            return True
-        if route.namespaced:
-            return not target.namespace and target.verb not in ("list", "watch")
-        return bool(target.namespace)
+        if route is not None and _fits_scope(target, route):
+            return False
+        return any(each.group == target.group and each.is_custom for each in self._routes.values())
 
     def of_version(self, group: str, version: str) -> list[Route]:
         """The routes of a group's version, in the table's order."""
@@ -144,6 +140,12 @@ class Routes:
         if verb not in subresource["verbs"]:
             raise no_such_method()
         return route
+
+
+def _fits_scope(target: Target, route: Route) -> bool:
+    if route.namespaced:
+        return bool(target.namespace) or target.verb in ("list", "watch")
+    return not target.namespace
 
 
 def _resolve_custom(route: Route, target: Target) -> Route:

@@ -124,12 +124,16 @@ class Encoder:
 
     def json(self, obj: Object) -> bytes:
         """Encode an object or list as JSON without adding fields. The keys of a custom resource are sorted."""
-        group = obj.get("apiVersion", "").rpartition("/")[0]
-        kind = obj.get("kind", "").removesuffix("List")
-        is_custom = "." in group and any(
-            each.kind.is_custom and (each.kind.group, each.kind.kind) == (group, kind) for each in self._kinds.values()
-        )
+        is_custom = self._is_custom(obj.get("apiVersion", ""), obj.get("kind", "").removesuffix("List"))
         return orjson.dumps(obj, option=SORTED_OPTIONS if is_custom else OPTIONS)
+
+    def _is_custom(self, api_version: str, kind: str) -> bool:
+        group = api_version.rpartition("/")[0]
+        if "." not in group:
+            return False
+        if resource := self._kinds.get((api_version, kind)):
+            return bool(resource.kind.is_custom)
+        return any(each.kind.is_custom and (each.kind.group, each.kind.kind) == (group, kind) for each in self._kinds.values())
 
     def _completed_items(self, object_list: Object) -> Iterable[Object]:
         """Yield the items of a list with their empty fields added. An item that has no apiVersion and kind stays without them."""
