@@ -120,8 +120,9 @@ class Gateway:
         self.loop.run_until_delivered()
         waiting, self.waiting = self.waiting, []
         for _, released in sorted(waiting, key=lambda each: each[0]):
-            self.loop.call_soon_threadsafe(released.set)
-        self.loop.run_until_delivered()
+            self.loop.call_in_next_run(released.set)
+        if waiting:
+            self.loop.run_until_delivered()
 
     @property
     def is_awaiting_webhook(self) -> bool:

@@ -29,7 +29,8 @@ class Clock:
 
     def now_ns(self) -> int:
         """The Unix time."""
-        return max(self._source(), self._floor_ns)
+        now_ns = self._source()
+        return now_ns if now_ns > self._floor_ns else self._floor_ns
 
     def skip_to(self, time_ns: int) -> None:
         """Jump ahead to ``time_ns``. The clock then stays at that time until the source has caught up."""

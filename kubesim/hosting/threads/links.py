@@ -29,26 +29,24 @@ class End:
         self.sent = self.read = 0
         self.is_shut_down = False
         self.call_site: CallSite = ()  # of the last bytes that were sent
-        self._socket: weakref.ref[socket.socket] | None = None
+        self.is_attached = False  # whether its socket is known
+        self.get_socket: Callable[[], socket.socket | None] = lambda: None
 
     def attach(self, sock: socket.socket) -> "End":
         """Set the socket, without keeping it open."""
-        self._socket = weakref.ref(sock)
+        self.get_socket = weakref.ref(sock)
+        self.is_attached = True
         return self
 
     def detach(self) -> None:
         """Forget the socket, since its bytes are no longer counted."""
-        self._socket = None
-
-    @property
-    def is_attached(self) -> bool:
-        """Whether its socket is known."""
-        return self._socket is not None
+        self.get_socket = lambda: None
+        self.is_attached = False
 
     @property
     def descriptor(self) -> int:
         """The socket's file descriptor; -1 unless it is open."""
-        sock = None if self._socket is None else self._socket()
+        sock = self.get_socket()
         return -1 if sock is None else sock.fileno()
 
     def is_waiting_for(self, peer: "End") -> bool:
@@ -69,6 +67,16 @@ class Link:
 
     def __init__(self) -> None:
         self.client, self.server = End(), End()
+
+    def is_idle(self) -> bool:
+        """Whether both ends are open, and have read all that was sent. Nearly all links are, at each of a run's thousands of checks."""
+        client, server = self.client, self.server
+        if client.sent != server.read or server.sent != client.read or client.is_shut_down:
+            return False
+        client_socket, server_socket = client.get_socket(), server.get_socket()
+        if client_socket is None or server_socket is None:
+            return False
+        return client_socket.fileno() >= 0 and server_socket.fileno() >= 0
 
     @property
     def is_in_flight(self) -> bool:
@@ -124,6 +132,8 @@ class Links:
     def _in_flight(self) -> list[tuple[int, int]]:
         in_flight = []
         for ports, link in [*self.by_ports.items()]:
+            if link.is_idle():
+                continue
             if link.is_in_flight:
                 in_flight.append(ports)
             elif link.server.is_attached and link.server.descriptor < 0:

@@ -8,6 +8,7 @@ import asyncio
 import math
 import select
 import selectors
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -15,6 +16,7 @@ from kubesim.hosting.threads.clock import real_seconds
 from kubesim.hosting.threads.links import Links
 
 RESOLUTION_SECONDS = 1e-6
+ITERATIONS_PER_POLL = 16  # at most, so that a task which spins on ``sleep(0)`` cannot starve the sockets
 SELECT_DESCRIPTORS_MAX = 1024  # FD_SETSIZE: select() accepts only file descriptors below this
 
 
@@ -40,6 +42,12 @@ class SteppedLoop(asyncio.SelectorEventLoop):
     """
 
     orders_events_by_kernel = True  # whether the kernel, and not the server, decides when watch events are sent
+    # asyncio's own state, which it has no public way to read.
+    _ready: deque[Any]
+    _scheduled: list[Any]  # the heap of timers
+    _selector: _Selector
+    _stopping: bool
+    _debug: bool
 
     def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = lambda: None) -> None:
         selector = _Selector()
@@ -56,9 +64,24 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         self._clock_resolution = RESOLUTION_SECONDS
         self._transports: dict[int, Any] = {}  # replaces asyncio's weak dict, so that abandoned connections can be closed too
 
+    def _run_once(self) -> None:
+        """Make an ordinary iteration, and then run the callbacks that follow from it without polling the sockets again.
+
+        A poll costs more than most callbacks. It rarely finds anything between two of them, since the peer waits for its turn.
+        """
+        super()._run_once()  # type: ignore[misc]
+        callbacks = self._ready
+        for _ in range(ITERATIONS_PER_POLL - 1):
+            if not callbacks or self._stopping or self._debug or self._is_timer_due():
+                return
+            for _ in range(len(callbacks)):
+                handle = callbacks.popleft()
+                if not handle._cancelled:
+                    handle._run()
+
     def wait_for_events(self, select: Callable[[float], Any], timeout: float | None) -> Any:
         """Poll the sockets, and stop the loop where an ordinary one would sleep."""
-        if real_seconds() > self.deadline or (self._keeps_waiting is not None and not self._keeps_waiting()):
+        if self.wait_seconds and not self._may_wait():
             self.wait_seconds = 0
         if self.reach_next_timer() or timeout == 0:
             return select(0)
@@ -67,9 +90,13 @@ class SteppedLoop(asyncio.SelectorEventLoop):
             self.stop()
         return events
 
+    def _may_wait(self) -> bool:
+        return real_seconds() <= self.deadline and (self._keeps_waiting is None or self._keeps_waiting())
+
     def time(self) -> float:
         """The time of the loop's clock."""
-        return max(self.clock(), self._time_floor)
+        now = self.clock()
+        return now if now > self._time_floor else self._time_floor
 
     def skip_to(self, when: float) -> None:
         """Let the time be at least ``when``."""
@@ -80,17 +107,28 @@ class SteppedLoop(asyncio.SelectorEventLoop):
 
         Otherwise code that sleeps for the time remaining until a deadline would spin on a tiny remainder.
         """
-        heap = vars(self)["_scheduled"]  # asyncio's private heap of timers
-        is_due = bool(heap) and heap[0].when() < self.time() + RESOLUTION_SECONDS
+        is_due = self._is_timer_due()
         if is_due:
-            self.skip_to(heap[0].when())
+            self.skip_to(self._scheduled[0].when())
         return is_due
+
+    def _is_timer_due(self) -> bool:
+        timers = self._scheduled
+        return bool(timers) and timers[0]._when < self.time() + RESOLUTION_SECONDS
 
     def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
         """Schedule a callback."""
         if not self.is_running():
             self.on_work()
+        elif not self._debug:  # asyncio would have nothing to check
+            handle = asyncio.Handle(callback, arguments, self, context)
+            self._ready.append(handle)
+            return handle
         return super().call_soon(callback, *arguments, context=context)
+
+    def call_in_next_run(self, callback: Callable[[], object]) -> None:
+        """Schedule a callback without ``on_work``, for an owner that is about to run the loop."""
+        super().call_soon(callback)
 
     def run_until_idle(
         self, wait_seconds: float = 0.0, deadline: float = math.inf, keeps_waiting: Callable[[], bool] | None = None
@@ -119,7 +157,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
 
     def wait_for_traffic(self, seconds: float, others: Sequence[int] = ()) -> bool:
         """Sleep until a socket or one of the descriptors ``others`` is ready, at most for ``seconds``, and return whether one is."""
-        descriptors = [vars(self)["_selector"].fileno(), *others]
+        descriptors = [self._selector.fileno(), *others]
         if max(descriptors) < SELECT_DESCRIPTORS_MAX:  # unlike the selector and poll, select can wait for less than 1 ms
             return bool(select.select(descriptors, [], [], seconds)[0])
         poll = select.poll()
@@ -129,12 +167,11 @@ class SteppedLoop(asyncio.SelectorEventLoop):
 
     def has_work(self) -> bool:
         """Whether a run would do anything now. This costs much less than the run."""
-        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]
-        return bool(callbacks) or (bool(timers) and timers[0].when() < self.time() + RESOLUTION_SECONDS) or self.wait_for_traffic(0)
+        return bool(self._ready) or self._is_timer_due() or self.wait_for_traffic(0)
 
     def timers(self) -> list[float]:
         """Return the time at which each pending timer is due."""
-        return [timer.when() for timer in vars(self)["_scheduled"] if not timer.cancelled()]
+        return [timer._when for timer in self._scheduled if not timer._cancelled]
 
     def abort_connections(self) -> None:
         """Close all sockets that the loop has connected or accepted."""
