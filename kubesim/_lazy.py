@@ -5,6 +5,7 @@ The package's ``__init__.pyi`` is the one list of them. Type checkers read that 
 
 import sys
 from collections.abc import Callable, Mapping
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 
@@ -36,6 +37,15 @@ def lazy_exports(package: str, extras: Mapping[str, str] = {}) -> tuple[Callable
     listed = sorted(modules.keys() - extras.keys())
     starred = [name for name in listed if modules[name] != package]
     return load, lambda: sorted({*listed, *namespace.__all__}), starred
+
+
+@cache
+def preload(module: str) -> None:
+    """Import a module that has large dependencies, without the garbage collections, which would find nothing to free."""
+    from kubesim._core.kernel.long_call import IMPORT, LongCall
+
+    with LongCall(kind=IMPORT):
+        import_module(module)
 
 
 def _exported_names(stub: Path) -> dict[str, str]:

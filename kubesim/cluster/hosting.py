@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from kubesim._lazy import preload
 from kubesim.api.problems import Problem
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.objects import ObjectsMixin
@@ -136,6 +137,7 @@ class UserCodeMixin(ObjectsMixin):
             if role is not None:
                 self._grant(role, surroundings.subject)
             if isinstance(operator, str | Path) or callable(operator):
+                preload("kubesim.hosting.kopf.operator")
                 from kubesim.hosting.kopf.operator import Code, KopfOperator
 
                 controller = KopfOperator(self.supervisor, name, Code([operator, *more], namespaces, env), timeout, surroundings)

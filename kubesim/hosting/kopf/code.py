@@ -19,6 +19,7 @@ class Code:
             can register kopf handlers.
         directories: The folders of the files in ``sources``, for ``sys.path``.
         packages: The top-level packages of the modules in ``sources``.
+        script_names: For each source, the module name under which it is executed if it is a file.
     """
 
     def __init__(self, sources: Sequence[Source], namespaces: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
@@ -27,12 +28,13 @@ class Code:
         self.env = {name: str(value) for name, value in (env or {}).items()}
         self.directories = [str(each.parent) for each in self.sources if isinstance(each, Path)]
         self.packages = {each.partition(".")[0] for each in self.sources if isinstance(each, str)}
+        self.script_names = [f"{SCRIPT_MODULE_PREFIX}{number}__" for number in range(len(sources))]
 
     def run(self) -> None:
         """Execute the sources in order."""
-        for number, source in enumerate(self.sources):
+        for name, source in zip(self.script_names, self.sources):
             if isinstance(source, Path):
-                _run_file(f"{SCRIPT_MODULE_PREFIX}{number}__", source)
+                _run_file(name, source)
             elif isinstance(source, str):
                 import_module(source)
             else:

@@ -92,7 +92,8 @@ class Environment(Login):
         super()._install()
 
     def _swap_out_modules(self) -> None:
-        self._modules = {name: sys.modules.pop(name) for name in modules.private_modules(self._imported, self.packages)}
+        names = self.code.script_names + modules.private_modules(self._imported, self.packages)
+        self._modules = {name: sys.modules.pop(name) for name in names if name in sys.modules}
         # Also remove each module from its parent package, which may be shared. Otherwise `from package import module` would still find it.
         for name, module in self._modules.items():
             package, _, attribute = name.rpartition(".")

@@ -16,7 +16,7 @@ from typing import Any
 
 import kopf
 
-from kubesim.hosting.kopf.code import SCRIPT_MODULE_PREFIX, Code
+from kubesim.hosting.kopf.code import Code
 
 ALWAYS_SHARED = {"kubesim", "kopf", "__main__", *sys.stdlib_module_names}
 
@@ -53,7 +53,7 @@ def modules_to_hide(code: Code) -> list[str]:
 
 
 def private_modules(imported: Iterable[str], packages: set[str]) -> list[str]:
-    """Return the operator's script modules, and those in ``imported`` that belong to ``packages`` or are not installed libraries."""
+    """Return the modules in ``imported`` that belong to ``packages`` or are not installed libraries."""
     loaded = {name: sys.modules[name] for name in imported if sys.modules.get(name) and top_package(name) not in ALWAYS_SHARED}
     # A package with an extension module cannot be imported twice, so it stays shared unless it is in ``packages``.
     compiled = {top_package(name) for name, module in loaded.items() if _file(module).endswith(tuple(EXTENSION_SUFFIXES))}
@@ -61,8 +61,7 @@ def private_modules(imported: Iterable[str], packages: set[str]) -> list[str]:
         top_package(name) for name, module in loaded.items() if top_package(name) in packages or not _is_installed(_import_root(module))
     }
     private -= compiled - packages
-    scripts = [name for name in sys.modules.copy() if name.startswith(SCRIPT_MODULE_PREFIX)]
-    return scripts + [name for name in loaded if top_package(name) in private]
+    return [name for name in loaded if top_package(name) in private]
 
 
 def _imported_modules_of(packages: set[str]) -> list[str]:

@@ -90,6 +90,7 @@ class KopfOperator(MonitoredProgram):
         runtime.mock_addresses = {(name, mock.port): mock.address for mock in self._surroundings.mocks for name in mock.names}
         runtime.secrets = secrets
         runtime.warn = self.warn
+        runtime.routes = self.gateway.app.routes
         if self.supervisor.notes_call_sites:
             runtime.find_call_site = partial(_call_site, cache(environment.owns))
         runtime.on_failed_assertion = self.supervisor.fail
@@ -132,8 +133,10 @@ class KopfOperator(MonitoredProgram):
             self.on_exit("has exited" if runtime.ready.is_set() else "did not start")
         elif not runtime.ready.is_set() and self.kernel.now_ns >= self._start_ns + AWAITED_TIMER_NS_MAX:
             raise self.failure("did not start: its startup handlers have not succeeded in 10 minutes of the cluster's time")
-        elif gateway.waiting or gateway.is_awaiting_webhook:  # requests are still unserved, or wait for a webhook
-            gateway.loop.run_until_idle(wait_seconds=0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
+        elif gateway.waiting:
+            self.wakeup.set()
+        elif gateway.is_awaiting_webhook:
+            gateway.loop.run_until_idle(wait_seconds=WEBHOOK_POLL_SECONDS)
             self.wakeup.set()
         else:
             self._schedule_next_timer(runtime)

@@ -16,17 +16,15 @@ from importlib.util import find_spec
 from types import CodeType
 from typing import Any
 
-from kubesim.api import data
 from kubesim.hosting.api import cluster_dns
 from kubesim.hosting.api.surroundings import SECRETS
-from kubesim.hosting.kopf import output
+from kubesim.hosting.kopf import discovery, output
 from kubesim.hosting.kopf.runtime import KopfRuntime
 from kubesim.hosting.threads.patches.redirect import Function, Redirects, Replacement, SharedPatches, patched_attributes
 from kubesim.hosting.threads.process_loop import ProcessLoop
 from kubesim.hosting.threads.thread import ProcessThread
 
 CERTIFICATE_READERS = ("_wrap_socket", "_wrap_bio", "get_ca_certs", "cert_store_stats")  # methods of ``ssl.SSLContext``
-_discovery_cache: dict[tuple[str, str], Any] = {}  # by API group and version
 
 
 @SharedPatches
@@ -34,6 +32,7 @@ def patched() -> Iterator[None]:
     """Keep the patches installed in a block. They apply only in an operator's threads."""
     replacements: list[Replacement] = [
         *output.REPLACEMENTS,
+        *discovery.replacements(),
         (builtins, "open", _with_secrets),
         (io, "open", _with_secrets),
         (os, "stat", _with_secrets),
@@ -43,12 +42,11 @@ def patched() -> Iterator[None]:
         (ssl.SSLContext, "load_verify_locations", _load_certificates),
         (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
         (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _spawn),
-        (import_module("kopf._cogs.clients.scanning"), "_read_version", _discover),
         (import_module("kopf._core.actions.invocation"), "invoke", _invoke),
     ]
     if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
         replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
-    # kopf draws its credentials for each request. From the handlers' generator, that would make their numbers depend on ``_discover``.
+    # kopf draws its credentials for each request. From the handlers' generator, each retry of a request would change their numbers.
     own_generator = patched_attributes([(import_module("kopf._cogs.structs.credentials"), "random", random.Random(0))])
     with own_generator, cluster_dns.patched(), output.unmanaged_threads_captured(), Redirects(replacements, KopfRuntime):
         yield
@@ -103,17 +101,6 @@ def _run_in_worker(thread: ProcessThread, real: Function, function: Function, *a
     """Replace anyio's ``run_sync`` with ``asyncio.to_thread`` in a simulated event loop, so that the virtual clock waits for it."""
     is_simulated_loop = isinstance(asyncio._get_running_loop(), ProcessLoop)
     return asyncio.to_thread(function, *arguments) if is_simulated_loop else real(function, *arguments, **options)
-
-
-async def _discover(thread: ProcessThread, real: Function, **options: Any) -> Any:
-    """Cache the discovery of built-in API groups. It is the same in every cluster, and takes a quarter of a short run."""
-    key = options["group"], options["version"]
-    rows = [row for row in data.load("resources") if (row["group"], row["version"]) == key]
-    if not rows or any("needs" in row for row in rows):  # a custom group, or one that depends on the release
-        return await real(**options)
-    if key not in _discovery_cache:
-        _discovery_cache[key] = await real(**options)
-    return _discovery_cache[key]
 
 
 async def _invoke(thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:

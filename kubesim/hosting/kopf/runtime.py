@@ -20,6 +20,7 @@ from kubesim.hosting.threads.process_loop import ProcessLoop
 from kubesim.hosting.threads.runtime import EXIT_SECONDS, Runtime
 from kubesim.hosting.threads.thread import ProcessThread, interrupt
 from kubesim.kernel.loop import Kernel
+from kubesim.server.apiserver.discovery.routes import Routes
 
 FIRST_SUPPORTED_KOPF = (1, 45)
 FIRST_UNSUPPORTED_KOPF = (2,)
@@ -55,6 +56,7 @@ class KopfRuntime(Runtime):
     # Threads that the operator starts run on the real clock, since a library may keep using them after this operator has ended.
     adopts_threads = False
     warn: Callable[..., object]  # the operator's ``Program.warn``, which its owner sets
+    routes: Routes  # those of the apiserver, which its owner sets too
     secrets: Path | None = None  # the folder that the operator sees as /var/run/secrets
 
     def __init__(

@@ -8,13 +8,15 @@ import asyncio
 import signal
 import socket
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any
 from weakref import WeakSet
 
+from kubesim.hosting.threads import call_sites
 from kubesim.hosting.threads.clock import real_seconds, whole_microseconds_ns
 from kubesim.hosting.threads.current import Killed, current, outside_process
+from kubesim.hosting.threads.executor import ExecutorThreads
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.hosting.threads.variables import LOOPBACK
 
@@ -23,12 +25,13 @@ SUBPROCESS_SECONDS = 20  # of real time; a subprocess that runs longer is taken 
 
 
 class ProcessLoop(SteppedLoop):
-    """An event loop in a thread of ``runtime``, the process's thread scheduler. Each ``run_in_executor`` call gets a new thread."""
+    """An event loop in a thread of ``runtime``, the process's thread scheduler."""
 
     def __init__(self, runtime: Any) -> None:
         self.runtime = runtime
         self._is_closing = False
         self._executor_calls: dict[asyncio.Future[Any], None] = {}  # an ordered set of the calls in progress
+        self._executor_threads = ExecutorThreads(runtime)
         self._spawned_tasks: set[asyncio.Task[Any]] = set()
         self._subprocesses: WeakSet[asyncio.SubprocessTransport] = WeakSet()
         self._subprocess_deadlines: dict[asyncio.SubprocessTransport, float] = {}
@@ -48,7 +51,7 @@ class ProcessLoop(SteppedLoop):
             thread.begin_real_wait()
             with outside_process():
                 return select(self.runtime.poll_seconds)
-        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]  # asyncio's private ready queue and timer heap
+        callbacks, timers = self._ready, self._scheduled
         thread.loop = self
         try:
             deadline_ns = self._time_ns(timers[0].when()) if timers else None
@@ -91,7 +94,9 @@ class ProcessLoop(SteppedLoop):
 
     def create_task(self, coroutine: Any, **options: Any) -> "asyncio.Task[Any]":  # type: ignore[override]
         """Start a task. An assertion that fails in it counts even if nothing awaits it."""
-        task = super().create_task(coroutine, **options)
+        frames = self.runtime.find_call_site()
+        with call_sites.as_origin(frames) if frames else nullcontext():
+            task = super().create_task(coroutine, **options)
         task.add_done_callback(self._check_outcome)
         return task
 
@@ -132,14 +137,15 @@ class ProcessLoop(SteppedLoop):
         return timer
 
     def run_in_executor(self, executor: Any, function: Any, *arguments: Any) -> Any:  # type: ignore[override]
-        """Make a call in a new thread of the process."""
+        """Make a call in another thread of the process."""
         future = self.create_future()
         if self.runtime.is_dead:
             future.cancel()
             return future
         self._executor_calls[future] = None
         future.add_done_callback(self._executor_calls.pop)
-        self.runtime.start_thread(partial(self._execute, future, partial(function, *arguments)))
+        thread = self._executor_threads.submit(partial(self._execute, future, partial(function, *arguments)))
+        thread.origin = call_sites.with_origin(self.runtime.find_call_site())
         return future
 
     def _execute(self, future: "asyncio.Future[Any]", function: Callable[[], object]) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
+from kubesim.hosting.contract import CallSite
 from kubesim.hosting.threads.current import Killed, current
 
 # Limits on how often a killed thread may catch ``Killed`` before stronger measures are taken; see ``check_alive``.
@@ -26,6 +27,7 @@ class ProcessThread:
         is_detached: The thread waits in real time, and the scheduler no longer waits for it.
         needs_server: The thread has blocked on a socket whose simulated server has not seen the request yet.
         loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
+        origin: The call site of the ``run_in_executor`` for which the thread works.
     """
 
     def __init__(self, runtime: Any, thread: threading.Thread) -> None:
@@ -34,6 +36,7 @@ class ProcessThread:
         self.is_running = self.is_finished = self.is_in_real_wait = self.is_detached = self.needs_server = False
         self.deadline_ns: int | None = None
         self.loop: Any = None
+        self.origin: CallSite = ()
         self._is_ready: Callable[[], object] = lambda: True  # the condition that the blocked thread waits for
         self._kill_count = 0
         self._resume_lock = _thread.allocate_lock()  # the thread blocks on this lock, and ``resume`` releases it

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
+from kubesim.hosting.threads import call_sites
 from kubesim.hosting.threads.current import current, outside_process
 from kubesim.hosting.threads.links import End
 from kubesim.hosting.threads.loop import SteppedLoop
@@ -155,10 +156,12 @@ def _send_all(thread: ProcessThread, real: Function, sock: socket.socket, data: 
 
 def _send_message(thread: ProcessThread, real: Function, sock: socket.socket, *arguments: Any) -> Any:
     thread.check_alive()
+    end = _ends.get(sock)
+    if end is None:
+        return real(sock, *arguments)
+    end.call_site = call_sites.of_request(thread)  # first, since the server runs concurrently with a slow turn
     count = real(sock, *arguments)
-    if end := _ends.get(sock):
-        end.sent += count
-        end.call_site = thread.runtime.find_call_site()
+    end.sent += count
     return count
 
 
