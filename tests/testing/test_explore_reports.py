@@ -9,22 +9,11 @@ from kubesim import Cluster
 from kubesim.testing import builders, explore
 from kubesim.testing.exploration.run_checker import RunChecker
 from tests.testing.controllers import kit
-from tests.testing.controllers.kit import delete, ensure, for_site, make, site, story, tolerating, violation
+from tests.testing.controllers.kit import delete, ensure, for_site, kopf_story, make, site, story, tolerating, violation
 
 kopf = pytest.importorskip("kopf")
 kubernetes = pytest.importorskip("kubernetes.client")
 pytestmark = pytest.mark.slow
-
-
-def kopf_story(handlers, *steps):
-    def scenario(cluster):
-        cluster.apply(kit.definition())
-        cluster.add_operator(handlers)
-        for step in steps or [site()]:
-            step(cluster) if callable(step) else cluster.apply(step)
-            cluster.run_until_converged()
-
-    return scenario
 
 
 @pytest.mark.parametrize("order", ["delete", "scale"])

@@ -34,7 +34,7 @@ def is_kopf(request: RequestInfo) -> bool:
     return request.agent.startswith(KOPF_AGENT)
 
 
-def _without_bookkeeping(obj: Object) -> Object:
+def without_bookkeeping(obj: Object) -> Object:
     """Return an object without its finalizers, kopf's annotations, ``status.kopf``, and the metadata that changes with each write."""
     metadata = {key: value for key, value in obj["metadata"].items() if key not in (*IGNORED_METADATA, "finalizers")}
     metadata["annotations"] = {key: value for key, value in metadata.get("annotations", {}).items() if not _is_progress(key, value)}
@@ -100,7 +100,7 @@ class KopfObserver:
         is_by_kopf = user in self._fault_at_kopf_patch
         if is_by_kopf:
             self.handlers.on_patch(obj, request.obj)
-        if before is None or not is_by_kopf or _without_bookkeeping(before) != _without_bookkeeping(obj):
+        if before is None or not is_by_kopf or without_bookkeeping(before) != without_bookkeeping(obj):
             return False
         added_finalizers = {*meta.finalizers_of(obj)} - {*meta.finalizers_of(before)}
         if added_finalizers and self._fault_at_kopf_patch[user] == LOST_ANSWER:

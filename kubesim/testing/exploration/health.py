@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator
 
+from kubesim.api import meta
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import Cluster
 from kubesim.faults.api import WRITES
@@ -42,6 +43,7 @@ class HealthCheck:
         self._writers: set[str] = set()  # controllers with a successful write from their own code
         self._last_error = "", 0  # the last request of the controllers' own code that has failed, and its time
         self._retries: dict[tuple[str, str], tuple[str, int]] = {}  # by handler and object, the failed request and the time
+        self._outcomes: dict[str, dict[str, str]] = {}  # by handler and object, what kopf has logged last
         self.on_retry: Callable[[], object] = lambda: None
         self.dropped_events: dict[str, Finding] = {}
         self.needless_deletes: dict[RequestInfo, tuple[int, int]] = {}
@@ -62,6 +64,7 @@ class HealthCheck:
         if found is None:
             return
         name, subject, outcome = found.group("name", "object", "outcome")
+        self._outcomes.setdefault(name, {})[subject] = outcome
         self._retries.pop((name, subject), None)
         if _RETRY.match(outcome):
             request, time_ns = self._last_error
@@ -75,6 +78,14 @@ class HealthCheck:
         """Return each handler that kopf is retrying, its object, and its failed request or "". A deletion ends the retries in silence."""
         since_ns = self._cluster.kernel.now_ns - AWAITED_TIMER_NS_MAX
         return frozenset((*key, request) for key, (request, time_ns) in self._retries.items() if time_ns >= since_ns)
+
+    def is_over(self, failure: Finding, state: State) -> bool:
+        """Whether a failure cannot recur: kopf has given up on the handler, and ``state`` has no object for which it was called."""
+        outcomes = self._outcomes.get(failure.symptom)
+        if not outcomes or not all(outcomes):  # the format of a log may lack the object
+            return False
+        is_final = all(each.startswith(("succeeded", "failed permanently")) for each in outcomes.values())
+        return is_final and outcomes.keys().isdisjoint(map(meta.key_of, state.objects_by_uid.values()))
 
     def _on_response(self, request: RequestInfo, error: ApiError | None) -> None:
         if request.verb not in WRITES or request.resource in NOISY_RESOURCES:  # the noisy resources are Events and Leases

@@ -8,6 +8,7 @@ from functools import cache
 from typing import NamedTuple
 
 from kubesim.faults import api
+from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.candidates import SHORT_FAULT_SECONDS
 from kubesim.testing.exploration.points import FaultPoint
 from kubesim.testing.exploration.reference import Reference
@@ -90,14 +91,17 @@ def _effect(state: State, point: FaultPoint) -> str:
 def _actions(state: State, point: FaultPoint) -> Iterator[_Action]:
     """Yield what a request of the run of ``state`` has done."""
     write = state.trace.write_of(point)
-    if write is not None and write.is_bookkeeping:
+    is_by_kopf = frameworks.is_kopf(point.request)
+    if is_by_kopf and (write is None or write.is_bookkeeping):
         return
     action = _Action(point.request.user, _effect(state, point))
     yield action
     if write is None or write.previous is None or write.verb == "delete":
         return
-    before = dict(state.ignore.fields(write.previous))
-    after = dict(state.ignore.fields(write.obj))
+    versions = [write.previous, write.obj]
+    if is_by_kopf:  # kopf clears its record of a retry in the patch that has the handler's usual results
+        versions = [frameworks.without_bookkeeping(each) for each in versions]
+    before, after = (dict(state.ignore.fields(each)) for each in versions)
     for path in before | after:
         if before.get(path) != after.get(path):
             value = state.normalize(str(after[path])) if path in after else None

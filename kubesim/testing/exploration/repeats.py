@@ -5,18 +5,34 @@ For example, a timer that lists thirty resources in a loop handles an error of e
 
 from collections.abc import Hashable, Sequence
 
+from kubesim.api import meta
 from kubesim.faults import api
 from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.state import State
-from kubesim.testing.search.plan import Plan
+from kubesim.testing.exploration.trace import Trace
+from kubesim.testing.search.plan import Injection, Plan
 
 
 def without_repeats(plans: Sequence[Plan], state: State) -> list[Plan]:
     """Return the first of each group of equivalent plans. ``state`` is the end of the run without faults."""
     firsts: dict[Hashable, Plan] = {}
+    # kopf adds its finalizer before it calls the handlers of a change, so a crash before that patch tests no more than one after it.
+    needless = {plan[0]._replace(kind=api.CRASH_BEFORE) for plan in plans if _is_crash_after_finalizer(plan[0], state.trace)}
     for plan in plans:
-        firsts.setdefault((_group_of(plan, state), len(plan)), plan)
+        if plan[0] not in needless:
+            firsts.setdefault((_group_of(plan, state), len(plan)), plan)
     return list(firsts.values())
+
+
+def _is_crash_after_finalizer(fault: Injection, trace: Trace) -> bool:
+    """Whether a fault is a short crash after a patch in which kopf only adds its finalizer."""
+    point = trace.point_of(fault)
+    if point is None or fault.kind != api.CRASH_AFTER or fault.through:
+        return False
+    write = trace.write_of(point)
+    if write is None or write.previous is None or not write.is_bookkeeping:
+        return False
+    return len(meta.finalizers_of(write.obj)) > len(meta.finalizers_of(write.previous))
 
 
 def _group_of(plan: Plan, state: State) -> Hashable:

@@ -409,9 +409,14 @@ class Run:
     def lasting_failure(self, known_symptoms: Container[str]) -> Finding | None:
         """Find work that is failing now, and still is an hour later."""
         new_failures = [finding for finding, _ in self.health.findings() if finding.symptom not in known_symptoms]
-        if not new_failures:
+        if all(self.health.is_over(each, self.state()) for each in new_failures):
             return None
-        self.run_extra_hour()
+        has_retried_until_timeout = self.finding and self._retry_key and self.health.retries()
+        if has_retried_until_timeout:  # that was the hour, so only the next retry is awaited
+            with self._recording_failure():
+                Cluster.run_for(self.cluster, Nanoseconds(KNOWN_RETRY_NS))
+        else:
+            self.run_extra_hour()
         for finding, is_serious in self.health.findings():
             has_failed_again = finding not in new_failures  # a summary has the number of failures, so each further one changes the finding
             if is_serious and has_failed_again and finding.symptom not in known_symptoms:

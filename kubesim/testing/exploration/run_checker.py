@@ -167,6 +167,8 @@ class RunChecker(Subject):
         """Play a new run, and check it."""
         with run.cluster:
             run.play(self._finish_scenario)
+            if self._shows_bug_of_kopf(run):  # to confirm that would take up to ten runs, and give the same warning
+                return _evidence_against_kopf(run)
             finding = run.finding or self._check_end_state(self.reference, run) or self._check_health(run) or self._check_history(run)
             violation = finding and run.violation(finding)
         if run.excused_failure is not None:
@@ -176,9 +178,13 @@ class RunChecker(Subject):
         violation = violation or self._step_states.check(run)
         if violation is None:
             return self._evidence_of_pass(run)
-        if name := run.trace.kopf.known_failure:  # a bug of the operator framework kopf, which the user cannot fix
-            return Evidence(doubts=[Finding(name, frameworks.EXPLANATIONS[name])])
+        if run.trace.kopf.known_failure:
+            return _evidence_against_kopf(run)
         return Evidence(violation, warnings=[*warnings, *run.health.dropped_events.values()])
+
+    def _shows_bug_of_kopf(self, run: Run) -> bool:
+        """Whether the run has triggered a known bug of kopf, and has then converged to other objects than the run without faults."""
+        return bool(run.trace.kopf.known_failure) and not run.scenario_ran_ahead and self._step_states.has_other_object_count(run)
 
     def _earlier_damage(self, run: Run, violation: Violation | None) -> list[Finding]:
         """If the end state of a run is wrong, warn of what only its steps show."""
@@ -316,6 +322,12 @@ class RunChecker(Subject):
     def _passes_with_convergence(self) -> bool:
         """Whether the scenario passes without faults if each step also waits until the cluster has converged."""
         return end_state(replace(self.setup, converges_after_each_step=True)) is not None
+
+
+def _evidence_against_kopf(run: Run) -> Evidence:
+    """A bug of the operator framework kopf is only a doubt, since the user cannot fix it."""
+    name = run.trace.kopf.known_failure
+    return Evidence(doubts=[Finding(name, frameworks.EXPLANATIONS[name])])
 
 
 def _undoes_one_of(difference: Difference, others: Sequence[Difference]) -> bool:

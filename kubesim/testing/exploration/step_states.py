@@ -71,6 +71,14 @@ class StepStates:
         """Return the first violation that a step of ``run`` shows, or None. Doubts are added to ``run.doubts``."""
         return next(filter(None, map(self._check_mismatch, self._mismatches(run))), None)
 
+    def has_other_object_count(self, run: Run) -> bool:
+        """Whether ``run`` has too few or too many objects after a step of ``steady_states``. Generated names change no count."""
+        for _, step, expected, found in self._mismatches(run):
+            missing_count = sum(each.missing_count for each in expected.differences(found))
+            if step in self.steady_states and missing_count != 0:
+                return True
+        return False
+
     def earlier_damage(self, run: Run, shown: Sequence[Difference]) -> list[Finding]:
         """Return a warning if a step of a failed run has lasting differences beyond those that are ``shown`` for its end.
 

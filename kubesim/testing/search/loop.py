@@ -104,6 +104,7 @@ class _Search:
         self._extensions: list[Plan] = []  # those that have not been drawn yet
         self._retry_extensions: list[Plan] = []  # kept apart: their further fault hits the first attempt to recover
         self._aimed_keys: set[Hashable] = set()  # the code of recovery that has had its second fault
+        self._aimed: set[Plan] = set()
         self._budget = subject.combinations if options.budget is None else options.budget  # the number of combinations to try
         self._findings = Findings(options.accept)
         # A missing watch of a child waits for the other faults. If one of them loses that child, it is one finding, under that name.
@@ -193,7 +194,7 @@ class _Search:
         self._report_postponed()
         self._skip(plans[tried_count:])
         while not options.deadline.has_passed and (batch := self._draw_combinations()):
-            self._try_combinations(runner, batch)
+            self._try_combinations(runner, self._without_aimed(batch))
         if options.deadline.has_passed:
             coverage.left += Counter(combinations=self._budget - coverage.combinations)
             coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {coverage.runs + coverage.left.total()} runs"
@@ -239,6 +240,7 @@ class _Search:
             if key not in self._aimed_keys and len(self._aimed_keys) < limit:
                 self._aimed_keys.add(key)
                 plans.append(plan)
+        self._aimed.update(plans)
         if has_default_budget:
             self._budget += len(plans)
             self._planned_run_count += len(plans)
@@ -249,6 +251,16 @@ class _Search:
         count = min(self._budget - self._coverage.combinations, BATCH_SIZE)
         plans = [self._pop_random(self._retry_extensions) for _ in range(min(count // 3, len(self._retry_extensions)))]
         return plans + [self._pop_random(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
+
+    def _without_aimed(self, plans: list[Plan]) -> list[Plan]:
+        """Leave out the drawn plans that were tried as aimed ones. Others take their places only in a budget that the user has given."""
+        untried = [plan for plan in plans if plan not in self._aimed]
+        if self._options.budget is None:
+            repeat_count = len(plans) - len(untried)
+            self._budget -= repeat_count
+            self._planned_run_count -= repeat_count
+            self._coverage.repeats += repeat_count
+        return untried
 
     def _pop_random(self, plans: list[Plan]) -> Plan:
         return plans.pop(self._random.below(len(plans)))

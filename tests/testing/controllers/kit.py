@@ -124,6 +124,17 @@ def cron_job(name, owner):
     return make("CronJob", name, owner, "batch/v1", spec=spec)
 
 
+def kopf_story(handlers, *steps):
+    def scenario(cluster):
+        cluster.apply(definition())
+        cluster.add_operator(handlers)
+        for step in steps or [site()]:
+            step(cluster) if callable(step) else cluster.apply(step)
+            cluster.run_until_converged()
+
+    return scenario
+
+
 def story(reconcile, *steps, owns=(), kind="Site", pause=None, **options):
     """A scenario of steps, each an object to apply or a function of the cluster, with convergence or a pause after each."""
 

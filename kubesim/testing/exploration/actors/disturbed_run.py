@@ -224,8 +224,13 @@ class DisturbedRun(Run):
                 with super().step():
                     self._wait()
         self._comes_true(lambda: self._matches(self._reference.state) if self.is_undone else not self._stuck())
-        failure = self._stuck() or self._failure() or oracles.combined(oracles.find_leaked(self.state()))
+        failure = self._stuck() or self._failure() or self._new_leak()
         self.later = LaterSteps(self.state(), failure)
+
+    def _new_leak(self) -> Finding | None:
+        """Return a finding for the leaked objects, apart from those that leak without the actor too."""
+        usual_places = [each.places for each in oracles.find_leaked(self._reference.state)]
+        return oracles.combined(each for each in oracles.find_leaked(self.state()) if each.places not in usual_places)
 
     def _stuck(self) -> Finding | None:
         """Return a finding if an object that the scenario has deleted is stuck terminating."""

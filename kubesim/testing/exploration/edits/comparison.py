@@ -205,8 +205,9 @@ def _compared(run: Run, edit: Edit, expected: State, reference: Reference) -> Ed
 
     Learning those takes an extra run, so all edits of a sample share the reference of ``before``.
     """
-    states = expected, run.state()
-    differences = without_copies(reference.differences_between(*states))
+    state = run.state()
+    states = expected, state
+    differences = without_copies(reference.differences_between(*states)) if expected.differences(state) else []
     # A level-triggered controller acts on the current state, so a periodic resync may still make it apply the edit.
     may_resync = any(Capability.LEVEL_TRIGGERED in each.capabilities for each in reference.controllers.values())
     if may_resync and significant(differences, edit.sample.display_name):
