@@ -49,7 +49,15 @@ def test_the_bug_of_kopf_is_not_confirmed_by_further_runs(runs):
 
 
 def test_only_kopfs_finalizer_patch_gets_one_crash_instead_of_two(runs):
-    explore(kopf_story(with_finalizer), faults=["crash-before:patch", "crash-after:patch"], budget=0)
+    def handlers():
+        kopf.on.delete("sites", id="delete")(lambda **_: None)
+
+        @kopf.on.create("sites", id="create")
+        def create(meta, patch, **_):
+            call("create_namespaced_config_map", "default", make("ConfigMap", "blog"), tolerating=409)
+            patch.metadata["finalizers"] = [*meta["finalizers"], "example.com/own"]
+
+    explore(kopf_story(handlers), faults=["crash-before:patch", "crash-after:patch"], budget=0)
     crashes = sorted((run.plan[0].after, run.plan[0].kind) for run in runs if run.plan)
     assert crashes == [(0, "crash-after"), (1, "crash-after"), (1, "crash-before")]
 

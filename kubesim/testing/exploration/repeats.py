@@ -32,6 +32,8 @@ def _is_crash_after_finalizer(fault: Injection, trace: Trace) -> bool:
     write = trace.write_of(point)
     if write is None or write.previous is None or not write.is_bookkeeping:
         return False
+    if meta.annotations_of(write.obj) != meta.annotations_of(write.previous):  # a handler has run, and the finalizer is its own
+        return False
     return len(meta.finalizers_of(write.obj)) > len(meta.finalizers_of(write.previous))
 
 

@@ -104,7 +104,7 @@ class _Search:
         self._extensions: list[Plan] = []  # those that have not been drawn yet
         self._retry_extensions: list[Plan] = []  # kept apart: their further fault hits the first attempt to recover
         self._aimed_keys: set[Hashable] = set()  # the code of recovery that has had its second fault
-        self._aimed: set[Plan] = set()
+        self._aimed: set[Plan] = set()  # the plans with those second faults
         self._budget = subject.combinations if options.budget is None else options.budget  # the number of combinations to try
         self._findings = Findings(options.accept)
         # A missing watch of a child waits for the other faults. If one of them loses that child, it is one finding, under that name.
