@@ -42,10 +42,38 @@ def with_finalizer():
     cleanup_without_a_finalizer(fixed=True)
 
 
-def test_the_bug_of_kopf_is_not_confirmed_by_further_runs(runs):
+def test_the_bug_of_kopf_is_confirmed_by_one_short_run(runs):
     covered = explore(kopf_story(with_finalizer, site(), delete), replay="v1:0+lost-answer,operator,patch,sites.example.com")
     assert [*covered.warnings] == ["kopf-lost-finalizer-patch"]
-    assert [bool(run.plan) for run in runs] == [False, False, True]
+    assert [bool(run.plan) for run in runs] == [False, False, True, True]
+    assert max(map(minutes_of, runs)) < 20
+
+
+def with_resync():
+    """It reads the ConfigMap "input", if that exists, and writes "result": at a creation and in every fifth minute."""
+
+    @kopf.on.create("sites", id="create")
+    def sync(body, **_):
+        result = "synced"
+        for each in kubernetes.CoreV1Api().list_namespaced_config_map("default", field_selector="metadata.name=input").items:
+            if call("read_namespaced_config_map", each.metadata.name, "default", tolerating=404) is None:
+                result = "error"
+        wanted = make("ConfigMap", "result", body, data={"result": result})
+        call("create_namespaced_config_map", "default", wanted, tolerating=409)
+        call("patch_namespaced_config_map", "result", "default", wanted)
+
+    @kopf.timer("sites", id="resync", interval=60)
+    def resync(body, memo, **_):
+        memo["count"] = memo.get("count", 0) + 1
+        if memo["count"] % 5 == 0:
+            sync(body)
+
+
+@pytest.mark.parametrize("fault", ["lost-answer,operator,patch,sites.example.com", "concurrent-delete,operator,get,configmaps"])
+def test_what_a_resync_repairs_is_no_warning(fault):
+    scenario = kopf_story(with_resync, make("ConfigMap", "input"), site(), delete)
+    covered = explore(scenario, replay=f"v1:0+{fault}", ignore="Site:metadata.annotations")
+    assert (covered.passed, covered.warnings) == (1, {})
 
 
 def test_only_kopfs_finalizer_patch_gets_one_crash_instead_of_two(runs):

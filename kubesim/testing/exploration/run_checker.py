@@ -167,7 +167,7 @@ class RunChecker(Subject):
         """Play a new run, and check it."""
         with run.cluster:
             run.play(self._finish_scenario)
-            if self._shows_bug_of_kopf(run):  # to confirm that would take up to ten runs, and give the same warning
+            if self._shows_bug_of_kopf(run):  # the other checks would take up to ten runs, and give the same warning
                 return _evidence_against_kopf(run)
             finding = run.finding or self._check_end_state(self.reference, run) or self._check_health(run) or self._check_history(run)
             violation = finding and run.violation(finding)
@@ -184,7 +184,11 @@ class RunChecker(Subject):
 
     def _shows_bug_of_kopf(self, run: Run) -> bool:
         """Whether the run has triggered a known bug of kopf, and has then converged to other objects than the run without faults."""
-        return bool(run.trace.kopf.known_failure) and not run.scenario_ran_ahead and self._step_states.has_other_object_count(run)
+        if not run.trace.kopf.known_failure or run.scenario_ran_ahead:
+            return False
+        if any(each.is_exclusive for each in run.controllers):  # no second copy can start while this run is open
+            return False
+        return self._step_states.keeps_other_object_count(run)
 
     def _earlier_damage(self, run: Run, violation: Violation | None) -> list[Finding]:
         """If the end state of a run is wrong, warn of what only its steps show."""

@@ -13,9 +13,10 @@ Steps are numbered from 0 in the code, and from 1 in messages. So a scenario tha
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from typing import NamedTuple
 
+from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run
@@ -25,6 +26,7 @@ from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.plan import Plan
 from kubesim.testing.search.report import Finding, Violation
 
+RESYNC_WAIT = "10m"
 NEVER_CONVERGES_REASON = (
     "It cannot be checked, because the scenario fails or does not converge when it is cut off there, even without faults. If the "
     "controller works periodically, follow that step with one that suspends the work and keeps its objects."
@@ -71,12 +73,18 @@ class StepStates:
         """Return the first violation that a step of ``run`` shows, or None. Doubts are added to ``run.doubts``."""
         return next(filter(None, map(self._check_mismatch, self._mismatches(run))), None)
 
-    def has_other_object_count(self, run: Run) -> bool:
-        """Whether ``run`` has too few or too many objects after a step of ``steady_states``. Generated names change no count."""
+    def keeps_other_object_count(self, run: Run) -> bool:
+        """Whether ``run`` has too few or too many objects after a step of ``steady_states``, even ``RESYNC_WAIT`` later.
+
+        This takes one short run, where ``check`` takes several long ones.
+        """
         for _, step, expected, found in self._mismatches(run):
-            missing_count = sum(each.missing_count for each in expected.differences(found))
-            if step in self.steady_states and missing_count != 0:
-                return True
+            if step in self.steady_states and _differs_in_count(expected, found):
+                truncated = Run(replace(run.setup, step_limit=step + 1), run.plan)
+                with truncated.cluster:
+                    truncated.play()
+                    truncated.converge(partial(Cluster.run_for, truncated.cluster, RESYNC_WAIT))
+                    return _differs_in_count(expected, truncated.state())
         return False
 
     def earlier_damage(self, run: Run, shown: Sequence[Difference]) -> list[Finding]:
@@ -162,6 +170,11 @@ class StepStates:
             reference = Reference(run, whole=self._full_reference if steps - 1 in self.steady_states else None)
         reference.prepare()  # may make a further run, so it must follow the closing of this one
         return reference
+
+
+def _differs_in_count(expected: State, found: State) -> bool:
+    """Generated names change no count, so this needs no variations."""
+    return sum(each.missing_count for each in expected.differences(found)) != 0
 
 
 def differences_beyond(differences: Sequence[Difference], shown: Sequence[Difference]) -> list[Difference]:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from textwrap import shorten
 from typing import NamedTuple, Self
 
 from kubesim.api.errors import ApiError
@@ -157,7 +158,7 @@ class DisturbedRun(Run):
 
     def warn(self, finding: Finding) -> None:
         """Report as a warning what a correct controller may also do after the actor's write."""
-        summary = f"{finding.summary.splitlines()[0]:.300}; check that this is intended"
+        summary = f"{shorten(finding.summary.splitlines()[0], 300)}; check that this is intended"
         self.warnings.append(Finding(f"after-{self.plan[0].kind}", summary, symptom=f"{finding.oracle}/{finding.symptom}"))
 
     @property

@@ -217,7 +217,8 @@ def run_concurrent_delete(fault_free: Run, reference: Reference, point: FaultPoi
     do so if a page goes between the list and the read.
     """
     new_run = partial(ConcurrentDelete, fault_free, reference, point)
-    for is_patient in (False, True):  # the long runs only confirm a finding
+    has_given_up = False
+    for is_patient in (False, True):  # the long runs only confirm a difference
         run = new_run(is_race=True, is_patient=is_patient).play_all()
         if not run.is_comparable or not run.differences():
             return run
@@ -225,9 +226,10 @@ def run_concurrent_delete(fault_free: Run, reference: Reference, point: FaultPoi
         undone = differences_beyond(run.differences(), calm.differences()) if calm.is_comparable and not calm.failure else []
         if not undone:
             return run
-        if run.has_written_since(undone):
-            run.warn_of_difference(undone[0])
-            return run
+        has_given_up = has_given_up or run.has_written_since(undone)
+    if has_given_up:
+        run.warn_of_difference(undone[0])
+        return run
     summary = "work is left undone if an object is deleted just before the request for it, but is done if that object is deleted earlier"
     run.response = run.state_finding(summary, undone)
     return run
