@@ -52,7 +52,7 @@ SUBJECTS += [(explore_quorum, on_a_quorum, kind) for kind in ("pause", "crash-af
 
 
 @pytest.mark.slow
-@settings(max_examples=14, deadline=None, derandomize=True)
+@settings(max_examples=14, deadline=None)
 @given(st.sampled_from(SUBJECTS), st.lists(st.sampled_from(["1s", "2m"]), min_size=2, max_size=3), st.integers(0, 2), st.booleans())
 def test_a_planted_failure_is_never_lost_and_the_counts_add_up(subject, waits, failing_step, fails_only_once):
     search, build, kind = subject
