@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 from kubesim._core.observe.tally import WriteObserver
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.generation_probe import GenerationProbe
 from kubesim.cluster.selecting import PastObjects
 from kubesim.controllers.runner import BUSY_NS
 from kubesim.kernel.time import SECOND
@@ -41,6 +42,7 @@ class CatchUp(WriteObserver):
 
     Attributes:
         past: During ``held_at``, the earlier objects, which ``Cluster`` then returns in place of the present ones. Otherwise None.
+        generations: Tells whether a condition checks ``observedGeneration`` itself.
         status_reads: How often the caller has read a status that may be stale.
         revision_before: The store's revision before the latest batch.
         has_written_status: Whether a write of that batch went to a ``status`` subresource.
@@ -48,6 +50,7 @@ class CatchUp(WriteObserver):
 
     def __init__(self, plane: ControlPlane, watch_latency_ns: int, is_served: bool) -> None:
         self.past: PastObjects | None = None
+        self.generations = GenerationProbe()
         self.status_reads = 0
         self.revision_before = 0
         self.has_written_status = False

@@ -379,7 +379,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
         A status counts only after the controllers have seen your latest writes. If those writes made the condition true, and the
         controllers make it false for good, the wait returns with a warning once the cluster is idle with nothing stuck. To tell that
-        case from a timeout, your function is called once with the objects as they were before the writes.
+        case from a timeout, your function is called once with the objects as they were before the writes. A function that
+        compares ``observedGeneration`` with ``generation``, as to wait for the start of a rollout, counts at once.
 
         Raises:
             NotConverged: ``timeout`` of virtual time has passed.

@@ -3,15 +3,17 @@
 The *caller* is the user's code. Virtual time is paused between its calls, so right after a write, every status is still the old one.
 If a condition on a status holds at once, the cluster therefore runs briefly, to let the controllers *catch up*.
 
-For example, the caller gives a Deployment a new image, and then waits for one of two conditions:
+For example, the caller gives a Deployment a new image or fewer replicas, and then waits for one of two conditions:
 
     condition                       before the write    right after    after catching up    in the end    outcome
     all replicas are updated        true                true (stale)   false                true          HOLDS
-    the new spec is not observed    false               true           false                false         HELD_BRIEFLY
+    more Pods exist than wanted     false               true           false                false         HELD_BRIEFLY
 
 The first wait must go on until the rollout is complete. The second must not time out, since its state has come and gone. It is
 recognised by three facts: the cluster has become idle with the condition false, nothing is stuck, and the condition was false before
 the write.
+
+A function that compares ``observedGeneration`` with ``generation`` knows that the status is stale, so its answer counts at once.
 """
 
 from collections.abc import Callable
@@ -68,15 +70,16 @@ class ConditionWait:
         if not self._run_until(self.holds, self.until_ns):
             return WaitOutcome.TIMED_OUT
         holds_at_once = self.plane.kernel.now_ns == start_ns
-        if holds_at_once and self.catch_up.is_due and self._reads_reported_status(reads_before):
+        if holds_at_once and self.catch_up.is_due and self._trusts_reported_status(reads_before):
             return self._confirm()
         return WaitOutcome.HOLDS
 
-    def _reads_reported_status(self, reads_before: int) -> bool:
-        """Return whether the condition depends on a status that a component has written."""
+    def _trusts_reported_status(self, reads_before: int) -> bool:
+        """Return whether the condition depends on a status that a component has written, without checking its age."""
         if not self.text:
             # A function cannot be inspected, but its reads were counted while it ran.
-            return self.catch_up.status_reads != reads_before
+            reads_status = self.catch_up.status_reads != reads_before
+            return reads_status and not self.catch_up.generations.is_compared_by(self.holds)
         if not may_be_stale(self.text):  # the write itself sets a state such as "exists" or "deleted"
             return False
         if self.catch_up.has_written_status:

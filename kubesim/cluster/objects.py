@@ -99,7 +99,9 @@ class ObjectsMixin:
         if self._can_read_store(resource.name):
             obj = stored_object(self._reader, resource, *self._intern([namespace, name]))
             self._catch_up.note_read(resource.name, (obj,))
-            return copy(obj)
+            obj = copy(obj)
+            self._catch_up.generations.prepare((obj,))
+            return obj
         return self._call("get", kind, namespace, name)
 
     def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
@@ -114,7 +116,9 @@ class ObjectsMixin:
         if self._can_read_store(resource.name):
             objects = stored_objects(self._reader, resource, *self._intern([namespace, label_selector]))
             self._catch_up.note_read(resource.name, objects)
-            return copy(objects)
+            objects = copy(objects)
+            self._catch_up.generations.prepare(objects)
+            return objects
         options = {"labelSelector": label_selector} if label_selector else {}
         return self._call("list", kind, namespace, options=options)["items"]
 

@@ -1,8 +1,10 @@
 """One table of waits right after a write, with the way in which each must end."""
 
+import operator
 import warnings
 
 import pytest
+import yaml
 
 from kubesim import Cluster, NotConverged
 from kubesim.testing import builders
@@ -31,6 +33,10 @@ def has_begun(cluster):
 def is_rolled_out(cluster):
     obj = web(cluster)
     return obj["spec"]["template"]["spec"]["containers"][0]["image"] == "web:2" and counts(obj) == {3}
+
+
+def is_observed_once_and_rolled_out(cluster):
+    return web(cluster)["status"]["observedGeneration"] >= 1 and is_rolled_out(cluster)
 
 
 def is_listed_as_complete(cluster):
@@ -92,10 +98,13 @@ WAITS = {
     "stuck rollout by generation": (roll_out(cpu="100"), is_done, "timeout"),
     "stuck rollout by string": (roll_out(cpu="100"), "Deployment web complete", "timeout"),
     "stuck rollout by objects": (roll_out(cpu="100"), is_listed_as_complete, "timeout"),
-    "start of a rollout": (roll_out(), has_begun, "later"),
-    "start of a stuck rollout": (roll_out(cpu="100"), has_begun, "later"),
-    "start of scaling up": (scale(5), has_begun, "later"),
-    "start of scaling down": (scale(1), has_begun, "warning"),
+    "start of a rollout": (roll_out(), has_begun, "at once"),
+    "start of a stuck rollout": (roll_out(cpu="100"), has_begun, "at once"),
+    "start of scaling up": (scale(5), has_begun, "at once"),
+    "start of scaling down": (scale(1), has_begun, "at once"),
+    "surplus replicas": (scale(1), lambda cluster: web(cluster)["status"]["replicas"] > web(cluster)["spec"]["replicas"], "warning"),
+    "stuck rollout, observed once": (roll_out(cpu="100"), is_observed_once_and_rolled_out, "timeout"),
+    "stuck rollout, logged": (roll_out(cpu="100"), lambda cluster: yaml.safe_dump(web(cluster)) and is_rolled_out(cluster), "timeout"),
     "new spec": (scale(5), lambda cluster: web(cluster)["spec"]["replicas"] == 5, "later"),
     "former replicas": (scale(0), lambda cluster: counts(web(cluster)) == {3}, "timeout"),
     "new DaemonSet": (add_agent(), is_agent_ready, "later"),
@@ -139,7 +148,7 @@ def test_how_a_wait_ends(name, others):
     assert ending_of(cluster, condition) == ending
 
 
-@pytest.mark.parametrize("name", ["rollout", "stuck rollout", "start of scaling down"])
+@pytest.mark.parametrize("name", ["rollout", "stuck rollout", "start of scaling down", "surplus replicas"])
 def test_a_wait_ends_alike_with_several_control_plane_nodes(name):
     write, condition, ending = WAITS[name]
     cluster = with_three_replicas(control_planes=3)
@@ -158,3 +167,17 @@ def test_a_wait_that_succeeds_sees_no_past_object():
     roll_out()(cluster)
     assert is_done(cluster.run_until(condition))
     assert generations == {2}
+
+
+@pytest.mark.parametrize("is_ahead", [operator.gt, operator.ne, lambda new, old: not new <= old])
+def test_a_wait_for_an_unobserved_spec_returns_while_it_holds(is_ahead):
+    kept = []
+
+    def condition(cluster):
+        kept.extend(cluster.list("Deployment"))
+        return is_ahead(kept[-1]["metadata"]["generation"], kept[-1]["status"]["observedGeneration"])
+
+    cluster = with_three_replicas()
+    scale(0)(cluster)
+    assert condition(cluster.run_until(condition))
+    assert {type(each["status"]["observedGeneration"]) for each in kept} == {int}
