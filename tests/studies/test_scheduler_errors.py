@@ -74,10 +74,11 @@ def plugin_with_errors(count):
     return Licence
 
 
-def test_a_plugin_that_keeps_failing_stops_the_run():
-    warnings = warnings_of(scheduler_plugins=[plugin_with_errors(10_000)])
-    assert "errors of the scheduler in a row" in warnings
-    assert "no licence server" in warnings
+def test_a_plugin_that_fails_for_hours_gets_one_warning_and_can_recover():
+    with pytest.warns(UserWarning, match="no licence server.*may never end") as caught:
+        results = kubesim.replay(JOBS, 2, scheduler_plugins=[plugin_with_errors(2000)])
+    assert len(caught) == 1
+    assert results.metrics["pods_unscheduled"] == 0
 
 
 def test_errors_that_clear_neither_stop_the_run_nor_warn():

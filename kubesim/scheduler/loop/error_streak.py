@@ -5,6 +5,7 @@ as in kube-scheduler. If the error never clears, the simulation never becomes id
 
 A *streak* is the errors since any Pod was last bound. It counts as endless once it has ``ERRORS_MAX`` errors, and either has lasted for
 ``STREAK_NS_MAX`` of virtual time, or comes from a misconfigured profile. A replay then stops, and names the error.
+It only warns if the profile has a user's plugin or an extender, whose errors may still end at any time.
 """
 
 from collections.abc import Callable
@@ -27,6 +28,7 @@ class ErrorStreak:
         count (int): The number of errors.
         is_from_profile (bool): Whether the last one arose in a profile that enables a plugin's Filter or Score without its PreFilter or
             PreScore. No retry can mend that.
+        may_clear (bool): Whether the last one may have come from a user's plugin or an extender.
         on_endless (Callable | None): Called after each error once the streak counts as endless.
     """
 
@@ -39,6 +41,7 @@ class ErrorStreak:
         self._last_message = ""
         self.count = 0
         self.is_from_profile = False
+        self.may_clear = False
         self.on_endless: Callable[[], object] | None = None
 
     def add(self, queued: QueuedPod, message: str, framework: Framework) -> None:
@@ -53,6 +56,7 @@ class ErrorStreak:
         self._last_message = message
         # ``MissingState`` takes the place of a plugin whose PreFilter or PreScore is disabled.
         self.is_from_profile = any(isinstance(plugin, MissingState) for plugin in (*framework.filter, *framework.score))
+        self.may_clear = bool(framework.custom or framework.extenders) and not self.is_from_profile
         is_lasting = self.is_from_profile or self._kernel.now_ns - self._start_ns >= STREAK_NS_MAX
         if self.on_endless is not None and self.count >= ERRORS_MAX and is_lasting:
             self.on_endless()

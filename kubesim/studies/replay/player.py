@@ -24,6 +24,7 @@ import numpy as np
 from kubesim._core.replay.feed import SETBACKS_MAX, JobFeed
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import with_metadata
+from kubesim.errors import warn_caller
 from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.scheduler import PodInfo, Routes, SchedulingEngine
@@ -209,10 +210,17 @@ class Player(JobFeed):
         self.scheduler.errors.on_endless = self._on_endless_errors if until_ns is None else None
 
     def _on_endless_errors(self) -> None:
-        """Stop the run, unless a job or a fault will still end, or a job that may fare better will still arrive."""
+        """Stop the run or warn, unless a job or a fault will still end, or a job that may fare better will still arrive."""
         if self.progress.ending_count or self.awaits_recovery():
             return
-        if self.arrived_count == self.trace.job_count or not self.scheduler.scheduled_count:
+        if self.arrived_count < self.trace.job_count and self.scheduler.scheduled_count:
+            return
+        errors = self.scheduler.errors
+        if errors.may_clear:
+            errors.on_endless = None  # one warning is enough
+            advice = f"after {errors.count:,} errors in a row, the run may never end; set its length with --until"
+            warn_caller("; ".join([*errors.warnings(), advice]))
+        else:
             self._has_endless_errors = True
             self.kernel.stop()
 
