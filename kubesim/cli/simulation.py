@@ -81,7 +81,7 @@ class Simulation:
         cluster.warnings += [Problem("", text) for text in contents.warnings]
         flow = cluster.follow() if follow else None
         try:
-            self.playback = contents.apply(cluster, stop_at=hook)
+            self.playback = contents.apply(cluster, stop_at=hook, has_length=self.until is not None)
         finally:  # print the warnings even after an error, because one of them, such as a skipped folder, may explain it
             print_warnings(cluster.warnings)
         return cluster, flow
@@ -101,7 +101,7 @@ class Simulation:
     def repeat(self, cluster: "Cluster", contents: "ClusterContents", seed: int) -> "Cluster":
         """Repeat the run of ``cluster`` with another seed, and return the new cluster. Only progress is printed."""
         other = type(cluster)(config=replace(cluster.config, seed=seed))
-        self.playback = contents.apply(other)
+        self.playback = contents.apply(other, has_length=self.until is not None)
         self._advance(other)
         return other
 

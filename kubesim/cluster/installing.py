@@ -36,6 +36,7 @@ from kubesim.workload.manifests import Item, Manifest
 HOOK_SECONDS_MAX = 300  # the default of Helm's --timeout
 UNFINISHED_HOOK = "unfinished-hook"  # the code of a warning
 FAILED_HOOK = "failed-hook"  # likewise
+CONCURRENT_HOOKS = "the hooks start together with the other objects, because the run has a length, faults, demand or changes"
 # These kinds are not early, because they make Pods, depend on Pods, or could refuse a hook.
 LATE_KINDS = frozenset((
     *WORKLOAD_KINDS, "ReplicationController", "APIService", "HorizontalPodAutoscaler", "LimitRange", "MutatingWebhookConfiguration",
@@ -60,6 +61,8 @@ def install(cluster: Cluster, manifest: Manifest, stop_at: Item | None = None, w
     # which shows whether this is an installation or an upgrade.
     stages = stages_of(manifest, cluster.apiserver.peek)
     main = stages.main
+    if not waits and (stages.before or stages.after):
+        cluster.warnings.append(Problem("", CONCURRENT_HOOKS))
     if stages.before:
         cluster.apply(early_objects(main))
         main = replace(main, items=tuple(item for item in main.items if not _is_early(item.object)))

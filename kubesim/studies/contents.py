@@ -82,10 +82,13 @@ class ClusterContents:
         if self.manifest and any(item.object["kind"] == "Node" for item in self.manifest.items):
             self.warnings.append(f"--nodes: the manifests' Nodes are added to {count} generated ones; pass --nodes 0 to use only yours")
 
-    def apply(self, cluster: "Cluster", nodes: Sequence[Object] = (), stop_at: Item | None = None) -> "Playback | None":
+    def apply(
+        self, cluster: "Cluster", nodes: Sequence[Object] = (), stop_at: Item | None = None, has_length: bool = False
+    ) -> "Playback | None":
         """Apply the objects, then schedule the faults, which may name a manifest's Nodes, and any recording. Raises ValueError.
 
         Generated Pods are sized for ``nodes``, by default the cluster's. ``stop_at`` is the hook at which the installation ends.
+        ``has_length`` says that the user has set how long the run lasts.
         """
         if self.manifest is not None:
             from kubesim.cluster.installing import install
@@ -93,7 +96,9 @@ class ClusterContents:
             find_missing = sources.missing_namespaces if self.create_namespaces else sources.missing_release_namespaces
             namespaces = [Item(self.manifest.source, each) for each in find_missing(self.manifest, cluster.objects("namespaces"))]
             manifest = replace(self.manifest, items=(*namespaces, *self.manifest.items))
-            install(cluster, manifest, stop_at, waits=self.recording is None)  # the times of a recording are fixed
+            # The user's times count from the start of the run, so waiting for hooks would shift the workloads against them.
+            has_fixed_times = has_length or bool(self.faults) or self.demand is not None or self.recording is not None
+            install(cluster, manifest, stop_at, waits=not has_fixed_times)
         if self.pods:
             nodes = nodes or cluster.config.all_nodes or cluster.list("Node")
             apply_generated(cluster, generators.deployments(self.pods, nodes, cluster.kernel.rng("workload")))

@@ -280,7 +280,8 @@ class Workload(ClusterContents):
 
             player = start_replay(cluster, trace, external, partial(self.apply, cluster, nodes))
             return Run(cluster, self.until_ns, player, warnings, CLUSTER, reason)
-        playback = self.apply(cluster, nodes)  # creates the manifests' objects and the generated Deployments, and schedules the faults
+        # This creates the manifests' objects and the generated Deployments, and schedules the faults.
+        playback = self.apply(cluster, nodes, has_length=self.until_ns is not None)
         cluster_player = None if trace is None else ClusterPlayer(cluster, trace)
         return Run(cluster, self.until_ns, cluster_player, warnings, CLUSTER, reason, playback=playback)
 

@@ -165,3 +165,13 @@ def test_the_warning_about_a_long_hook_names_the_time_limit(output):
     annotations = {"helm.sh/hook": "pre-install", "kubesim.dev/run-for": "20m"}
     hook = with_metadata(builders.pod("migrate", restartPolicy="Never"), annotations=annotations)
     assert "does not end within 5 minutes" in " ".join(output("run", [hook, web(1)]))
+
+
+def test_a_hook_does_not_prolong_a_run_of_a_given_length(output):
+    annotations = {"helm.sh/hook": "pre-install", "kubesim.dev/run-for": "2m"}
+    objects = [with_metadata(builders.pod("migrate", restartPolicy="Never"), annotations=annotations), web(1)]
+    out, err = output("run", objects, "--until", "30s", "--json")
+    assert json.loads(out)["virtual_seconds"] == 30
+    assert "the hooks start together" in err
+    assert "the hooks start together" in " ".join(output("compare", objects, "--until", "30s"))
+    assert "the hooks start together" not in " ".join(output("run", objects))
