@@ -9,6 +9,7 @@ from pytest import approx
 import kubesim
 from kubesim import Comparison, Table
 from kubesim.studies.compare.custom_metrics import EXPECTED_FAILURES
+from kubesim.testing import builders
 from kubesim.workload.generators import deployment
 
 pytestmark = pytest.mark.slow
@@ -340,3 +341,13 @@ def test_rare_failures_leave_the_verdict_on_a_metric_that_they_hardly_move(fault
 def test_the_answer_says_when_every_seed_replayed_the_same_jobs(options, is_said, tmp_path):
     compare({"one": {"nodes": 1}, "two": {"nodes": 2}}, trace=MANY_JOBS[:30], output=tmp_path / "study", **options)
     assert ("Every seed replayed the same jobs" in Comparison.load(tmp_path / "study").answer()) == is_said
+
+
+@pytest.mark.slow
+def test_the_answer_names_saved_nodes_before_fragmentation():
+    fullest = {"name": "NodeResourcesFit", "args": {"scoringStrategy": {"type": "MostAllocated"}}}
+    unspread = {"name": "PodTopologySpread", "args": {"defaultingType": "List", "defaultConstraints": []}}
+    variants = {"default": {}, "packed": {"scheduler_config": {"profiles": [{"pluginConfig": [fullest, unspread]}]}}}
+    web = builders.deployment("web", 24, cpu="1", memory="1Gi")
+    answer = compare(variants, manifests=[web], nodes=4, seeds=2, workers="serial").answer()
+    assert "better in mean nodes in use (3 against 4), but worse in memory fragmentation" in answer

@@ -21,7 +21,7 @@ SUMMARY_ORDER = (  # the metrics that a summary sentence prefers to name, most i
     *("unserved_demand", "availability", "replica_hours"),
     *(COMPLETION, "jobs_rejected", "jobs_unfinished", "pods_unscheduled", "pods_failed"),
     *(TOTAL_WAIT, "job_wait_mean_seconds", "wait_mean_seconds"),
-    *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
+    *("makespan_seconds", "cost", "cost_per_hour", "preemptions", "nodes_in_use"),
 )
 # The verdicts that find no difference, each with its wording in a sentence.
 UNCLEAR = {"same": "the same", WITHIN_NOISE: "within the noise", TOO_FEW_FAILURES: "undecided"}
