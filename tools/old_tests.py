@@ -1,6 +1,6 @@
 """Run the tests and the manual's examples of an earlier commit, unchanged, against the kubesim of this checkout.
 
-Example: ``python -m tools.old_tests v0.10.0 -n 2 tests/docs``. The arguments after the commit go to pytest, whose exit status is returned.
+Example: ``python -m tools.old_tests d2db8fee -n 2 tests/docs``. The arguments after the commit go to pytest, whose exit status is returned.
 
 A change can adapt today's tests along with the code, and so hide that it breaks a program. It cannot adapt the old tests. Some of these
 import internal names or pin digests, and may fail. A failure that involves a public name or a command breaks compatibility, unless the old

@@ -380,7 +380,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         A status counts only after the controllers have seen your latest writes. If those writes made the condition true, and the
         controllers make it false for good, the wait returns with a warning once the cluster is idle with nothing stuck. To tell that
         case from a timeout, your function is called once with the objects as they were before the writes. A function that
-        compares ``observedGeneration`` with ``generation``, as to wait for the start of a rollout, counts at once.
+        compares ``observedGeneration`` with ``generation`` counts at once, so it can wait for the start of a rollout.
 
         Raises:
             NotConverged: ``timeout`` of virtual time has passed.
