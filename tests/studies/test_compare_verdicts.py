@@ -349,5 +349,5 @@ def test_the_answer_names_saved_nodes_before_fragmentation():
     unspread = {"name": "PodTopologySpread", "args": {"defaultingType": "List", "defaultConstraints": []}}
     variants = {"default": {}, "packed": {"scheduler_config": {"profiles": [{"pluginConfig": [fullest, unspread]}]}}}
     web = builders.deployment("web", 24, cpu="1", memory="1Gi")
-    answer = compare(variants, manifests=[web], nodes=4, seeds=2, workers="serial").answer()
+    answer = compare(variants, manifests=[web], nodes=4, seeds=2).answer()
     assert "better in mean nodes in use (3 against 4), but worse in memory fragmentation" in answer
