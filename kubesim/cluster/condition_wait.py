@@ -10,10 +10,11 @@ For example, the caller gives a Deployment a new image or fewer replicas, and th
     more Pods exist than wanted     false               true           false                false         HELD_BRIEFLY
 
 The first wait must go on until the rollout is complete. The second must not time out, since its state has come and gone. It is
-recognised by three facts: the cluster has become idle with the condition false, nothing is stuck, and the condition was false before
-the write.
+recognised by three facts: the cluster has become idle with the condition false, nothing is *stuck*, and the condition was false before
+the write. An object is stuck if it has changed since then and still waits for something, like a new Pod that fits on no node.
 
-A function that compares ``observedGeneration`` with ``generation`` knows that the status is stale, so its answer counts at once.
+A function that compares ``observedGeneration`` with ``generation`` knows that the status is stale, so its answer counts at once
+(generation_probe.py).
 """
 
 from collections.abc import Callable
@@ -42,12 +43,12 @@ class ConditionWait:
     """One call of ``Cluster.run_until``.
 
     Attributes:
-        plane: The control plane, with the apiserver and the clock.
+        plane: The control plane, with the apiserver. Its ``kernel`` is the simulation's event loop, which has the clock.
         supervisor: Runs the user's own controllers and spawned functions.
         catch_up: The record of the caller's reads and writes. It can also evaluate a condition at an earlier revision of the store.
         holds: Evaluates the condition.
         text: The condition if it is a string, such as ``"Deployment web available"``. Empty for a user's function.
-        until_ns: The time at which the wait times out.
+        until_ns: The virtual time at which the wait times out.
         run_cluster: Advances the simulation.
         clock_reads: Returns how often the user has read the clock. A condition that reads it can change without any write.
         find_waits: Returns the objects that wait for something, such as a Pending Pod, as ``Cluster.waits`` does.
@@ -70,12 +71,16 @@ class ConditionWait:
         if not self._run_until(self.holds, self.until_ns):
             return WaitOutcome.TIMED_OUT
         holds_at_once = self.plane.kernel.now_ns == start_ns
+        # Catching up is due while the controllers may not have seen the caller's last write.
         if holds_at_once and self.catch_up.is_due and self._trusts_reported_status(reads_before):
             return self._confirm()
         return WaitOutcome.HOLDS
 
     def _trusts_reported_status(self, reads_before: int) -> bool:
-        """Return whether the condition depends on a status that a component has written, without checking its age."""
+        """Return whether the condition depends on a status that a component has written, without checking whether that is stale.
+
+        ``reads_before`` is the value of ``catch_up.status_reads`` before the condition was first evaluated.
+        """
         if not self.text:
             # A function cannot be inspected, but its reads were counted while it ran.
             reads_status = self.catch_up.status_reads != reads_before
@@ -83,13 +88,13 @@ class ConditionWait:
         if not may_be_stale(self.text):  # the write itself sets a state such as "exists" or "deleted"
             return False
         if self.catch_up.has_written_status:
-            # The caller has written a status itself. If the condition was false before, it reads that status, which is not stale.
+            # The caller has written a status itself. A condition that was false before that write reads this status, which is fresh.
             return self.catch_up.held_at(self.catch_up.revision_before, self.holds)
         return True
 
     def _confirm(self) -> WaitOutcome:
         """Let the controllers catch up, and then wait for the condition again."""
-        # A spawned function or an HTTP client may write during the wait, which would move this revision.
+        # A spawned function or an HTTP client may write during the wait, which would change ``catch_up.revision_before``.
         revision_before = self.catch_up.revision_before
         self.catch_up.run(self._run_until_false, lambda: self.supervisor.is_idle, self.until_ns)
         if self._run_until_true_or_idle():
@@ -128,7 +133,7 @@ class ConditionWait:
         return any(self._has_changed_since(revision, wait) for wait in self.find_waits())
 
     def _has_changed_since(self, revision: int, wait: Wait) -> bool:
-        """Return whether a waiting object has been written after a revision. In doubt, it has."""
+        """Return whether a waiting object has been written after a revision. Return True if it cannot be found."""
         kind, _, key = wait.object.partition(" ")  # such as "Pod default/web"
         namespace, _, name = key.rpartition("/")
         try:

@@ -1,8 +1,8 @@
-"""Find out whether a user's condition itself asks if a status is stale.
+"""Find out whether the function that a user passes to ``Cluster.run_until``, the *condition*, checks for a stale status itself.
 
 Each change to an object's spec raises ``metadata.generation``. The controller copies that number to ``status.observedGeneration`` when it
-has seen the change. A function that finds the two unequal, and still returns true, waits for the start of a rollout. The stale status does
-not mislead it, and its state may be over once all controllers have caught up.
+has seen the change. Until then the status is *stale*, so ``run_until`` normally runs the controllers before it trusts a condition
+(condition_wait.py). But a condition such as ``observedGeneration < generation`` waits for that very moment, and would then miss it.
 
 A function cannot be inspected, so it is called with an ``observedGeneration`` that records its comparisons.
 """
@@ -16,6 +16,8 @@ from kubesim.types import Object
 
 
 def _recording(compare: Callable[[int, Any], bool]) -> Callable[["_StaleGeneration", Any], bool]:
+    """Wrap a comparison method of ``int``, so that a comparison with the current generation sets ``was_compared``."""
+
     def method(self: "_StaleGeneration", other: Any) -> bool:
         if type(other) is int and other == self.current:
             self.was_compared = True
@@ -31,6 +33,7 @@ class _StaleGeneration(int):
     was_compared = False
 
     # Python turns ``current > self`` into ``self < current``, and ``current <= self`` into ``self >= current``.
+    # ``self > current`` and ``self <= current`` are not recorded, since they cannot tell a stale status from a fresh one.
     __eq__ = _recording(int.__eq__)
     __ne__ = _recording(int.__ne__)
     __lt__ = _recording(int.__lt__)
@@ -45,7 +48,10 @@ def _is_unobserved(obj: Object) -> bool:
 
 
 class GenerationProbe:
-    """``Cluster.get`` and ``Cluster.list`` pass their copies to ``prepare``, which changes them only during ``is_compared_by``."""
+    """Records how a condition uses the objects that it reads.
+
+    ``Cluster.get`` and ``Cluster.list`` pass the copies that they return to ``prepare``, which changes them only during ``is_compared_by``.
+    """
 
     def __init__(self) -> None:
         self._is_active = False

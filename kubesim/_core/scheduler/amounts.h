@@ -1,4 +1,4 @@
-/* The input of the resource kernels: the amounts of each resource on all rows, and the terms of a Pod's Query (kernels.h).
+/* The input of the *kernels*, the vector loops that filter and score all nodes: each resource's amounts, and a Pod's Query (kernels.h).
  *
  * A *row* is the index of a node, and a *term* is one resource as the filter or a score reads it. A *share* is a part of a node's
  * allocatable amount, where WHOLE_NODE is all of it. With 1 of 4 GPUs in use, `unit` is WHOLE_NODE / 4, and `free` is 3 * unit + BIAS.
@@ -7,6 +7,8 @@
  *
  * A query has three lists of terms: `fit` for the filter of NodeResourcesFit, `allocation` for its score, and `balance` for
  * NodeResourcesBalancedAllocation. Only `allocation` reads the *nominal* usage, which is upstream's NonZeroRequested.
+ * A *pair* is a list of exactly two terms, usually cpu and memory. The kernels have faster loops for a query in which `allocation` and
+ * `balance` are both pairs; see `is_pair` in choose_method().
  *
  * A caller writes each changed row with set_amounts(). For each Pod it then fills the query with set_term(), and calls choose_method().
  */
@@ -114,8 +116,10 @@ static inline void set_term(Term *term, const Amounts *amounts, int64_t request,
     term->request = request;
     term->rounded_request = request;
     term->weight = weight;
-    /* An estimate is in doubt if it has none of the bits of `margin_mask`. */
-    /* The second mask has the bits of a fraction of a percent, except for the lowest, which rounding errors can reach. */
+    /* A score is a share rounded down to a whole percent, and an estimate is too high by less than 2 * BIAS = 8. So if an estimate is
+     * 0 to 7 above a whole percent, the exact share may be below that percent. The kernels detect this doubt as
+     * `(estimate & margin_mask) == 0`, with the mask 0xFFF8: the 16 bits below a percent, without the lowest three.
+     * If the amounts and the request are coarse, the percent is always right, and INT32_MAX turns the check off. */
     term->margin_mask = is_certain ? INT32_MAX : (1 << PERCENT_BITS) - 2 * BIAS;
     term->is_on_all_nodes = amounts->is_on_all_nodes;
     if (request < 0) term->largest = INT64_MAX; /* makes choose_method() refuse the query */
@@ -134,12 +138,13 @@ static inline int is_pair_on_all_nodes(const Term *terms, int count) {
 
 static inline int is_same(const Term *one, const Term *other) { return one->used == other->used && one->request == other->request; }
 
-/* Whether both scores of a pair read the same amounts. They differ once a container has no request. */
+/* Whether the pairs `allocation` and `balance` read the same usage and requests. A container without a request makes them differ,
+ * since only `allocation` counts a default for it. */
 static inline int scores_share_amounts(const Query *query) {
     return is_same(query->allocation, query->balance) && is_same(query->allocation + 1, query->balance + 1);
 }
 
-/* Reorder `terms` so that they begin with the equals of `wanted`. Return 0 if one is missing. */
+/* Reorder `terms` so that they begin with those that match `wanted`, in its order. Return 0 if one is missing. */
 static inline int align_terms(Term *terms, int count, const Term *wanted, int wanted_count) {
     for (int position = 0; position < wanted_count; position++) {
         int index = position;
@@ -154,11 +159,11 @@ static inline int align_terms(Term *terms, int count, const Term *wanted, int wa
 }
 
 /* Return the fastest way to compute a query:
- *   ESTIMATE_PAIR    both scores read two resources, with equal weights, and the filter checks the balanced ones
+ *   ESTIMATE_PAIR    `is_pair` holds, the two terms of `allocation` have equal weights, and `fit` includes those of `balance`
  *   EXACT            the balance score reads anything but two resources that every node has; no estimate covers that
- *   ESTIMATE_TRIPLE  NodeResourcesFit scores three resources, which include the balanced ones, and the filter checks all three
+ *   ESTIMATE_TRIPLE  `allocation` has three terms, which include those of `balance`, and `fit` includes all three
  *   ESTIMATE_ANY     otherwise
- * A pair or triple computes each share once for the filter and both scores, so this also puts their terms in one order. */
+ * ESTIMATE_PAIR and ESTIMATE_TRIPLE reuse each share for the filter and the scores, so this also puts the lists in one order. */
 static inline int fastest_method(Query *query) {
     Term *fit = query->fit;
     Term *allocation = query->allocation;

@@ -1,4 +1,7 @@
-# The part of frontiers.pyx that computes one frontier. It sorts the bounds, keeps the Pareto-minimal ones, and merges a surplus.
+# The part of frontiers.pyx that computes one frontier. It sorts the bounds, keeps the Pareto-minimal ones, and merges them if too many.
+#
+# The scheduler's ``Backlog`` and the array loop's ``Screen`` keep the unschedulable Pods and *gangs* (Pods that must start together) in
+# binary trees. When a node gains room, they search these trees for Pods to retry, and skip a subtree if nothing in its frontier fits.
 #
 # A *bound* is the requests (*amounts*) of a waiting Pod or gang (an *entry*), with the *classes* of nodes that it may use. It *covers* the
 # bounds that need at least as much. A *frontier* is a short list of bounds that cover all entries of a subtree. With (cpu, GPUs):
@@ -7,8 +10,10 @@
 #   minimal    (2, 8)  (3, 7)  (24, 0)            (24, 0) covers (25, 0)
 #   merged     (2, 7)          (24, 0)            only if more than BOUNDS_MAX are left
 #
-# Gangs of unequal Pods have a *family*, and bounds of different families never cover each other or merge.
-# A *gang* is Pods that must start together. Those of a family share one record of the gangs that have found no room.
+# A gang of unequal Pods has several *roles*, such as a launcher and its workers, and its bound describes only the last role. A *family*
+# is the gangs that are equal in all else: if a launcher with 4 workers finds no room, the same launcher with 8 finds none either.
+# That says nothing about other gangs, so bounds of different families never cover each other or merge. ``Bound.family`` points to the
+# family's ``Refusals`` (gang_room.pyx), and is NULL for an entry without a family.
 #
 # frontiers.pxd declares the structs. In memory, a ``Bound`` is followed by its amounts (``amounts_of``), and a ``Frontier`` by its bounds,
 # which thus begin at ``frontier + 1``. ``Bound.classes`` is a bit set. A subtree of fewer than SIZE_MIN entries has no frontier.
@@ -31,7 +36,7 @@ cdef struct Draft:  # the frontier that is being built
     bint has_given_up       # the bounds could not all be kept, so the subtree must always be searched
     Py_ssize_t entry_count  # how many of ``entries`` are in use
     Bound *entries   # the bounds of single entries, in no order
-    Bound *merged    # the minimum of each cluster
+    Bound *merged    # the minimum of each *cluster*, a group of similar bounds that are merged
     double *minima   # the smallest amounts of the bounds that were kept so far
     double *weights  # how much a difference in each amount counts in a distance
     Frontier *spares[SIZE_CLASS_COUNT]  # by capacity, lists of the unused frontiers in which the result can be stored

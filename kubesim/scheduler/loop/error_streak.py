@@ -4,8 +4,8 @@ An attempt normally ends with a node or a rejection. If a plugin or an extender 
 as in kube-scheduler. If the error never clears, the simulation never becomes idle.
 
 A *streak* is the errors since any Pod was last bound. It counts as endless once it has ``ERRORS_MAX`` errors, and either has lasted for
-``STREAK_NS_MAX`` of virtual time, or comes from a misconfigured profile. A replay then stops, and names the error.
-It only warns if the profile has a user's plugin or an extender, whose errors may still end at any time.
+``STREAK_NS_MAX`` of virtual time, or comes from a misconfigured scheduler profile. The replay of a trace (studies/replay/player.py)
+then stops, and names the error. If the error may come from a user's plugin or an extender, which could recover, it warns and runs on.
 """
 
 from collections.abc import Callable
@@ -35,7 +35,7 @@ class ErrorStreak:
     def __init__(self, kernel: Kernel, outcomes: Outcomes) -> None:
         self._kernel = kernel
         self._outcomes = outcomes
-        self._scheduled_count = -1  # how many Pods had been bound when the streak began
+        self._scheduled_count = -1  # how many Pods had been bound when the streak began; -1 before the first error
         self._start_ns = 0  # the time of its first error
         self._last_pod: QueuedPod | None = None
         self._last_message = ""
@@ -54,7 +54,7 @@ class ErrorStreak:
         self.count += 1
         self._last_pod = queued
         self._last_message = message
-        # ``MissingState`` takes the place of a plugin whose PreFilter or PreScore is disabled.
+        # ``MissingState`` takes the place of a plugin whose PreFilter or PreScore is disabled, and fails with upstream's error.
         self.is_from_profile = any(isinstance(plugin, MissingState) for plugin in (*framework.filter, *framework.score))
         self.may_clear = bool(framework.custom or framework.extenders) and not self.is_from_profile
         is_lasting = self.is_from_profile or self._kernel.now_ns - self._start_ns >= STREAK_NS_MAX

@@ -3,7 +3,7 @@
 The *sample* is the custom resource under test, and the operator's *children* are the objects that it makes for the sample. An edited
 sample must end as it does in a *new cluster*, in which it was created with the edited *body* (all but its type, metadata and status).
 ``comparison.py`` makes those runs, and lists how they differ. A *finding* is a difference that counts as a bug. One that only shows the
-object's history does not.
+object's *history*, such as a status or a label with a revision number, does not.
 """
 
 from collections.abc import Sequence
@@ -49,9 +49,10 @@ class EditResult(NamedTuple):
     Attributes:
         outcome: COMPARED, SKIPPED, IMMUTABLE or WITHOUT_EFFECT.
         edit: The edit, in the direction that the result is about.
-        report: The writes and the log of the run. It has only the last errors if the edit has led only to ``differences``, which say more.
+        report: The writes and the log of the run. If the operator has not failed, it has only the last errors: ``differences`` say more.
         reason: Why it was skipped.
         crash: A warning, if it was skipped because the operator crashes on the new value.
+        finding: The bug to report: a failure of the operator, or the differences that ``most_telling`` counts as bugs.
         differences: All that differs from the new cluster, even if it is no finding.
         states: The state of the new cluster, and the state after the edit.
         swallowed_errors: Warnings of the errors after which the operator has carried on.
@@ -93,7 +94,7 @@ class EditResult(NamedTuple):
 
 
 def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds: set[str]) -> EditResult:
-    """Judge the results of one edit, and return the one to report: a finding if there is one, or else a completed comparison.
+    """Check the results of one edit for bugs, and return the one to report: a finding if there is one, or else a completed comparison.
 
     ``results`` are those of the edit itself, and possibly of a deletion after it and of the reverse edit. ``sample_kinds`` are the kinds of
     all the scenario's samples.
@@ -107,19 +108,21 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     # long-running workload, and the edit affects only Jobs, then they are its real work.
     are_jobs_the_work = written_kinds.isdisjoint(LONG_RUNNING_KINDS) and all(map(is_old_job, effects))
 
-    judged = []
+    # Each candidate for the report has at most one finding. So a result with both a failure and wrong objects gives two candidates.
+    candidates = []
     for result in results:
         bugs = _bugs_in(result, after, are_jobs_the_work)
         if result.finding is not None:  # a failure takes precedence over the differences, which it may have caused
-            judged.append(result._replace(differences=()))
+            candidates.append(result._replace(differences=()))
         if bugs:
-            judged.append(result._replace(finding=_finding_of(bugs, result, written_kinds, sample_kinds)))
+            candidates.append(result._replace(finding=_finding_of(bugs, result, written_kinds, sample_kinds)))
         elif result.finding is None:
-            judged.append(result)
-    best = max(judged, key=lambda each: (each.finding is not None, each.outcome == COMPARED))
-    best = best._replace(further_findings=[each.finding for each in judged if each.finding and each is not best])
+            candidates.append(result)
+    best = max(candidates, key=lambda each: (each.finding is not None, each.outcome == COMPARED))
+    best = best._replace(further_findings=[each.finding for each in candidates if each.finding and each is not best])
     if best.finding is None and results[0].reason == EXPANSION_HINT:
-        return results[0]  # the reverse edit alone says nothing about a claim that grows
+        # The edit was skipped because the StorageClass cannot expand a volume claim. A reverse edit that passes must not hide that.
+        return results[0]
     if effects or best.finding or best.outcome == IMMUTABLE:
         return best
     return best._replace(outcome=WITHOUT_EFFECT)
@@ -148,5 +151,6 @@ def _finding_of(bugs: list[Difference], result: EditResult, written_kinds: set[s
         # Only the children of other samples differ. The operator does not pass on a change of this one, whichever field it is in.
         summary += "\nhint: Only the children of other objects differ. Accept that if it is a template for new ones."
         places = [(edited_kind, "not-propagated")]
+    # The report points out that findings with the same trait may be one bug.
     trait = f"the operator writes no child after these edits of {result.edit.sample.name}" if result.is_ignored else ""
     return Finding("edit", summary, bugs, symptom=symptoms.symptom_of(bugs, written_kinds), places=places, trait=trait)
