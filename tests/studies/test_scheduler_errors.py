@@ -83,3 +83,8 @@ def test_a_plugin_that_fails_for_hours_gets_one_warning_and_can_recover():
 
 def test_errors_that_clear_neither_stop_the_run_nor_warn():
     assert "error" not in warnings_of(scheduler_plugins=[plugin_with_errors(100)])
+
+
+def test_a_plugins_errors_are_not_blamed_on_the_profile():
+    results = kubesim.replay(JOBS, 1, scheduler_config=without("preScore"), scheduler_plugins=[plugin_with_errors(100)])
+    assert results.metrics["pods_unscheduled"] == 0

@@ -26,7 +26,7 @@ class ErrorStreak:
 
     Attributes:
         count (int): The number of errors.
-        is_from_profile (bool): Whether the last one arose in a profile that enables a plugin's Filter or Score without its PreFilter or
+        is_from_profile (bool): Whether the last one arose because the profile enables a plugin's Filter or Score without its PreFilter or
             PreScore. No retry can mend that.
         may_clear (bool): Whether the last one may have come from a user's plugin or an extender.
         on_endless (Callable | None): Called after each error once the streak counts as endless.
@@ -55,7 +55,8 @@ class ErrorStreak:
         self._last_pod = queued
         self._last_message = message
         # ``MissingState`` takes the place of a plugin whose PreFilter or PreScore is disabled, and fails with upstream's error.
-        self.is_from_profile = any(isinstance(plugin, MissingState) for plugin in (*framework.filter, *framework.score))
+        stand_ins = (plugin for plugin in (*framework.filter, *framework.score) if isinstance(plugin, MissingState))
+        self.is_from_profile = any(f'"{plugin.name}"' in message for plugin in stand_ins)  # an error quotes its plugin's name
         self.may_clear = bool(framework.custom or framework.extenders) and not self.is_from_profile
         is_lasting = self.is_from_profile or self._kernel.now_ns - self._start_ns >= STREAK_NS_MAX
         if self.on_endless is not None and self.count >= ERRORS_MAX and is_lasting:
