@@ -15,10 +15,10 @@ from kubesim.api.documents import value_at
 from kubesim.types import Object
 
 
-def _recording(compare: Callable[[int, Any], bool]) -> Callable[["_StaleGeneration", Any], bool]:
+def _recording(compare: Callable[[int, Any], Any]) -> Callable[["_StaleGeneration", Any], Any]:
     """Wrap a comparison method of ``int``, so that a comparison with the current generation sets ``was_compared``."""
 
-    def method(self: "_StaleGeneration", other: Any) -> bool:
+    def method(self: "_StaleGeneration", other: Any) -> Any:
         if type(other) is int and other == self.current:
             self.was_compared = True
         return compare(self, other)
@@ -38,6 +38,8 @@ class _StaleGeneration(int):
     __ne__ = _recording(int.__ne__)
     __lt__ = _recording(int.__lt__)
     __ge__ = _recording(int.__ge__)
+    __sub__ = _recording(int.__sub__)
+    __rsub__ = _recording(int.__rsub__)  # as in ``current - self > 0``
     __hash__ = int.__hash__
 
 

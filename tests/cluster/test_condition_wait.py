@@ -169,7 +169,7 @@ def test_a_wait_that_succeeds_sees_no_past_object():
     assert generations == {2}
 
 
-@pytest.mark.parametrize("is_ahead", [operator.gt, operator.ne, lambda new, old: not new <= old])
+@pytest.mark.parametrize("is_ahead", [operator.gt, operator.ne, lambda new, old: not new <= old, operator.sub])
 def test_a_wait_for_an_unobserved_spec_returns_while_it_holds(is_ahead):
     kept = []
 
