@@ -18,14 +18,23 @@
 # frontiers.pxd declares the structs. In memory, a ``Bound`` is followed by its amounts (``amounts_of``), and a ``Frontier`` by its bounds,
 # which thus begin at ``frontier + 1``. ``Bound.classes`` is a bit set. A subtree of fewer than SIZE_MIN entries has no frontier.
 
-cdef enum:
-    BOUNDS_MAX = 160   # of a frontier
-    MERGED_COUNT = 40  # how many bounds a merge leaves, besides one for each family. Merging is costly, so it makes much room
-    FAMILIES_MAX = BOUNDS_MAX - MERGED_COUNT
-    ENTRIES_MAX = 2 * SIZE_MIN  # those of two children without a frontier, and that of their parent
-    DRAFT_MAX = 2 * BOUNDS_MAX + ENTRIES_MAX
-    # A frontier's capacity is a multiple of CAPACITY_STEP bounds. Each capacity is a *size class*, which is unrelated to classes of nodes.
-    SIZE_CLASS_COUNT = BOUNDS_MAX // CAPACITY_STEP + 2
+# This enum is in C, because Cython cannot translate arithmetic in an enum with the overflow checks of ``make debug``.
+cdef extern from *:
+    """
+    enum {
+        SIZE_MIN = 24,     // a smaller subtree is as cheap to search as its frontier would be
+        BOUNDS_MAX = 160,  // of a frontier
+        MERGED_COUNT = 40, // how many bounds a merge leaves, besides one for each family. Merging is costly, so it makes much room
+        FAMILIES_MAX = BOUNDS_MAX - MERGED_COUNT,
+        ENTRIES_MAX = 2 * SIZE_MIN, // those of two children without a frontier, and that of their parent
+        DRAFT_MAX = 2 * BOUNDS_MAX + ENTRIES_MAX,
+        CAPACITY_STEP = 4, // a frontier has room for a multiple of this many bounds
+        // Each capacity is a *size class*, which is unrelated to classes of nodes.
+        SIZE_CLASS_COUNT = BOUNDS_MAX / CAPACITY_STEP + 2
+    };
+    """
+    enum:
+        SIZE_MIN, BOUNDS_MAX, MERGED_COUNT, FAMILIES_MAX, ENTRIES_MAX, DRAFT_MAX, CAPACITY_STEP, SIZE_CLASS_COUNT
 
 
 cdef struct Draft:  # the frontier that is being built

@@ -22,9 +22,7 @@ from libc.math cimport INFINITY, fabs
 from libc.string cimport memcpy, memmove
 
 cdef enum:
-    SIZE_MIN = 24   # a smaller subtree is as cheap to search as its frontier would be
     MISSES_MIN = 6  # building a frontier costs about as much as this many misses
-    CAPACITY_STEP = 4   # a frontier has room for a multiple of this many bounds
     BLOCK_BYTES = 4096  # the least that is allocated at once
 
 include "frontier_drafts.pxi"
@@ -91,7 +89,7 @@ cdef class Frontiers:
         cdef const Bound *end = bound_at(frontier + 1, frontier.count, self.bound_bytes)
         if refused != NULL:
             self.refused[self.refused_count % REFUSED_MAX] = refused
-            self.refused_count += 1
+            self.refused_count = self.refused_count + 1  # the checked build cannot translate += here without the GIL
             bound = bound_at(refused, 1, self.bound_bytes)
         if bound != end and bound.family != NULL:  # such bounds come first, and the limits do not apply to them
             return bound

@@ -4,6 +4,7 @@ A column is either a JSON array of numbers, or a list with the text of each cell
 the rows ``1.5,a`` and ``,b``. The reference implementation is in tests/results/test_csv_files.py.
 """
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize
@@ -31,6 +32,7 @@ cdef bint is_plain(str text) except -1:
     return character not in " =+-@\t"
 
 
+@cython.overflowcheck(False)  # Cython would pass the pointers to a check of integers, which gcc 14 refuses
 def join_rows(list columns not None, Py_ssize_t row_count):
     """Return the rows in UTF-8. Raises ValueError if a column has fewer cells than ``row_count``."""
     if not columns or row_count <= 0:
