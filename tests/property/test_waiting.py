@@ -162,6 +162,7 @@ def test_a_pod_that_fits_is_placed(seed):
 
 
 @for_seeds(12)
+@example(seed=1337223803)  # a Pod of a lost node is drawn for a resize
 def test_a_pod_that_fits_is_placed_despite_disturbances(seed):
     run_scene(seed, features=features_of(seed) + DISTURBANCES)
 

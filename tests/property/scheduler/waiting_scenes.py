@@ -197,6 +197,9 @@ class Scene:
 
     def resize(self):
         for pod in self._one_of(self.pods(is_bound=self.rng.random() < 0.3)):
+            node = pod["spec"].get("nodeName")
+            if node and self.cluster.apiserver.peek("nodes", "", node) is None:
+                continue  # as upstream, admission refuses to resize a Pod whose node is gone
             body = {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]}}
             self.cluster.apiserver.call(patch("pods", "default", name_of(pod), body, "strategic", "resize"))
 
