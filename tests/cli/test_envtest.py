@@ -1,6 +1,7 @@
 """kubesim envtest: its stand-ins, started with the flags and files that controller-runtime gives to etcd and kube-apiserver."""
 
 import json
+import runpy
 import socket
 import ssl
 import subprocess
@@ -17,10 +18,12 @@ import jwt
 
 from kubesim.cli.main import main
 from kubesim.cli.serve import serve
+from kubesim.hosting.api.suite import STAND_IN_FOLDER
 from kubesim.server.apiserver.auth import certificates
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.protocol import CoalescingTransport
 from kubesim.server.envtest.arguments import translate
+from kubesim.server.envtest.assets import PROGRAMS
 from tests.server.live import CORE, Live
 
 pytestmark = pytest.mark.slow
@@ -202,3 +205,11 @@ def test_tokens_are_signed_with_the_given_key_and_those_of_further_keys_are_acce
             review = {"spec": {"token": jwt.encode(claims, pki.file(f"{name}.key").read_bytes(), "ES256")}}
             status = served.ok("POST", "/apis/authentication.k8s.io/v1/tokenreviews", review)["status"]
             assert status.get("authenticated", False) == is_accepted
+
+
+def test_the_stand_ins_are_recognised_if_the_package_is_imported_through_a_link(tmp_path):
+    (tmp_path / "link").symlink_to(PROGRAMS)
+    write_assets = runpy.run_path(str(tmp_path / "link/assets.py"))["write_assets"]
+    folder = write_assets([], tmp_path / "assets", is_relayed=True)
+    for name in ("etcd", "kube-apiserver"):
+        assert STAND_IN_FOLDER in (folder / name).read_bytes()

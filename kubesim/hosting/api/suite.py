@@ -29,14 +29,14 @@ from kubesim.server.apiserver.app import Receive, Scope, Send
 from kubesim.server.apiserver.flags import Flags
 from kubesim.server.apiserver.outbound.connections import NO_CHECK_TIME
 from kubesim.server.apiserver.process import Process
-from kubesim.server.envtest import relay
+from kubesim.server.envtest import assets, relay
 
 TIMEOUT_SECONDS = 86_400  # a test may compute for as long as it likes
 PATIENCE_SECONDS = 30  # for its subprocesses and its calls to other servers
 # A write takes virtual time, about as much as on a real server. The test's other goroutines get on meanwhile, as they would on other
 # processors, and a controller that writes without a pause cannot hold up the clock, and with it the test.
 WRITE_SECONDS = 0.005
-STAND_IN_FOLDER = os.fsencode(Path(relay.__file__).parent)
+STAND_IN_FOLDER = bytes(assets.PROGRAMS)
 
 
 class _Loop(SteppedLoop):

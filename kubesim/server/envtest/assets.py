@@ -14,6 +14,8 @@ from pathlib import Path
 from kubesim.filesystem import cache_folder
 from kubesim.output import write_file
 
+# Another process recognises the stand-ins by this folder, and may have imported kubesim through other symbolic links.
+PROGRAMS = Path(__file__).parent.resolve()
 MARKER_COMMENT = "# Written by `kubesim envtest`."
 # envtest calls --help before each start and looks for flags in the output. The shell answers that without starting Python.
 SCRIPT = """#!/bin/sh
@@ -33,9 +35,9 @@ def write_assets(serve_arguments: Sequence[str], folder: Path | None = None, is_
         ValueError: It holds real programs of these names.
     """
     # Python's -I and -P keep the script's or the working directory out of ``sys.path``. -S skips site-packages, for a faster start.
-    server = ["-I", "-S", str(Path(__file__).with_name("relay.py"))] if is_relayed else ["-P", "-m", "kubesim.cli.envtest"]
+    server = ["-I", "-S", str(PROGRAMS / "relay.py")] if is_relayed else ["-P", "-m", "kubesim.cli.envtest"]
     commands = {
-        "etcd": [sys.executable, "-I", "-S", str(Path(__file__).with_name("etcd.py"))],
+        "etcd": [sys.executable, "-I", "-S", str(PROGRAMS / "etcd.py")],
         "kube-apiserver": [sys.executable, *server, *serve_arguments, "--"],
     }
     folder = (folder or cache_folder() / "envtest" / hashlib.sha256(repr(commands).encode()).hexdigest()[:12]).absolute()
