@@ -12,6 +12,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -23,6 +24,19 @@ def lay_out(commit: str, folder: Path) -> None:
     archive = subprocess.check_output(["git", "archive", commit, "--", ".", ":!kubesim"], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     (folder / "kubesim").symlink_to(ROOT / "kubesim")
+
+
+def requirements_of_tests(checkout: Path) -> set[str]:
+    """Return the packages of a checkout's extra ``test``, apart from kubesim's own extras."""
+    project = tomllib.loads((checkout / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    requirements = project["optional-dependencies"].get("test", [])
+    return {each for each in requirements if not each.startswith("kubesim")}
+
+
+def install_dropped_packages(old_checkout: Path) -> None:
+    """Install what the old tests need and today's do not, since a missing package would look like a break."""
+    if dropped := requirements_of_tests(old_checkout) - requirements_of_tests(ROOT):
+        subprocess.run([sys.executable, "-m", "pip", "install", "-qq", "--disable-pip-version-check", *sorted(dropped)], check=True)
 
 
 def main() -> int:
@@ -40,6 +54,7 @@ def main() -> int:
             lay_out(options.commit, Path(folder))
         except subprocess.CalledProcessError:
             parser.error(f"cannot read the commit {options.commit}")
+        install_dropped_packages(Path(folder))
         return subprocess.call([*pytest, *options.pytest_arguments], cwd=folder, env=environment)
 
 
