@@ -50,5 +50,5 @@ def _typos(kind: str) -> Iterator[str]:
         tail = kind[position + 1 :]
         yield head + letter + letter + tail
         yield head + tail[:1] + letter + tail[1:]
-        if tail or letter != "r":  # a Route is no misspelt Router
+        if tail:  # without its last letter, a kind is often another word, as with Router and Route, or Plane and Plan
             yield head + tail

@@ -32,14 +32,15 @@ def test_a_what_if_question_only_warns():
     assert "the kind site has no CustomResourceDefinition" in str(answer.warnings)
 
 
-@pytest.mark.parametrize("kind", ["site", "SITE", "Sites", "ST", "Stie", "Sitte", "Ste", "Sit"])
+@pytest.mark.parametrize("kind", ["site", "SITE", "Sites", "ST", "Stie", "Sitte", "Ste"])
 def test_a_misspelling_is_refused(kind):
     with pytest.raises(ManifestError, match="expected Site"):
         undefined_kinds("Site", kind)
 
 
 @pytest.mark.parametrize(
-    "pair", ["Issuer ClusterIssuer", "TCPRoute TLSRoute", "ComputeRoute ComputeRouter", "KafkaMirrorMaker KafkaMirrorMaker2", "Role Rule"]
+    "pair",
+    ["Issuer ClusterIssuer", "TCPRoute TLSRoute", "Route Router", "Plan Plane", "KafkaMirrorMaker KafkaMirrorMaker2", "Role Rule"],
 )
 def test_a_similar_kind_only_lacks_its_definition(pair):
     first, second = pair.split()
