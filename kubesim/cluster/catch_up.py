@@ -99,6 +99,11 @@ class CatchUp(WriteObserver):
         """Return the objects of a read as the caller is to get them."""
         return objects if self.probe is None else self.probe.watch(objects)
 
+    def note_unwatched_read(self) -> None:
+        """Record that the caller may read a status which ``watched`` does not see."""
+        if self.probe is not None:
+            self.probe.note(ANY_FIELD)
+
     def record_reads(self, condition: Callable[[], object]) -> StatusProbe:
         """Call a condition that has just held, and return what it has read."""
         probe = StatusProbe()

@@ -27,6 +27,7 @@ from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.routes import WriteRoutes
 from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.leader_election import ElectionSettings
+from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.apply import USER, Applier
 from kubesim.cluster.assemble import LocalControlPlane, assemble
 from kubesim.cluster.autoscaling import autoscaler_summary, keep_reason_of, start_autoscaler, why_no_node
@@ -213,7 +214,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             audit.append(self._timeline)
         self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
-        self.apiserver = self.parts.apiserver
+        self._is_served = parts is not None  # whether a server runs this control plane
+        self._catch_up = CatchUp(self.parts, self.config.watch_latency_ns, self._is_served)
         self.apiserver.outbound_client.functions.simulated.listeners.append(self.warnings.append)  # warnings about simulated webhooks
         self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()  # copies the user's values before they are stored
@@ -222,8 +224,6 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self._applier = Applier(
             self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request), self.config.snapshot
         )
-        self._is_served = parts is not None  # whether a server runs this control plane
-        self._catch_up = CatchUp(self.parts, self.config.watch_latency_ns, self._is_served)
         self.journal = Journal(self.kernel)
         store = self.apiserver.store if isinstance(self.apiserver, ApiServer) else None
         self.kernel.standstill.sizes["store"] = partial(_stored_count, self.parts)
@@ -527,6 +527,12 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         return explanation
 
     @property
+    def apiserver(self) -> ApiClient:
+        """The apiserver, or with several control plane hosts a client of it."""
+        self._catch_up.note_unwatched_read()
+        return self.parts.apiserver
+
+    @property
     def digest(self) -> str:
         """A hash of the run's history and the current state, as 32 hexadecimal digits. Equal runs have equal digests."""
         return digest_of(self.parts)
@@ -536,7 +542,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
         An unknown name with an API group gives an empty result. Raises ValueError for any other unknown name.
         """
-        name = stored_name(self.apiserver, resource)
+        name = stored_name(self.parts.apiserver, resource)
         objects = self._reader.peek_all(name)
         self._catch_up.note_read(name, objects)
         return self._catch_up.watched(objects)

@@ -222,6 +222,16 @@ def test_the_spelling_of_a_condition_does_not_matter(read):
         cluster.run_until(is_complete, timeout="5s")
 
 
+def test_a_status_that_is_read_from_the_apiserver_is_not_trusted():
+    def is_complete(cluster):
+        stored = cluster.apiserver.peek("deployments.apps", "default", "web")
+        return web(cluster)["metadata"]["generation"] == 2 and counts(stored) == {3}
+
+    cluster = with_three_replicas()
+    roll_out(cpu="100")(cluster)
+    assert ending_of(cluster, is_complete) == "timeout"
+
+
 def test_the_start_of_a_scaling_counts_at_once_if_the_counts_are_read_first():
     cluster = with_three_replicas()
     scale(1)(cluster)
