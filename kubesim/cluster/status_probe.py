@@ -82,7 +82,7 @@ class _WatchedMetadata(_WatchedStatus):
             self._probe.note(field)
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Object:
-        return deepcopy(dict(dict.items(self)))  # ``dict(self)`` would read each field
+        return self._probe.copy_of_metadata(self)
 
 
 class StatusProbe:
@@ -147,6 +147,11 @@ class StatusProbe:
         _, real = self._hidden.get(id(status), (status, status))
         fields = deepcopy(dict(dict.items(real)))
         return self._watched(fields) if self._is_active else fields
+
+    def copy_of_metadata(self, metadata: _WatchedMetadata) -> Object:
+        """Return a deep copy of metadata, which is watched too. Making it is no read."""
+        fields = deepcopy(dict(dict.items(metadata)))  # ``dict(metadata)`` would read each field
+        return self._watched_metadata(fields) if self._is_active else fields
 
     def _watched(self, fields: Object) -> _WatchedStatus:
         status = dict.__new__(_WatchedStatus)

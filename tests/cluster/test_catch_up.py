@@ -1,5 +1,7 @@
 """A wait does not trust a status from before the caller's last write."""
 
+from copy import deepcopy
+
 import pytest
 
 from kubesim import Cluster, NotConverged
@@ -47,11 +49,12 @@ def test_a_function_of_the_status_waits_too(options):
     assert_replaced(cluster, lost)
 
 
-def test_an_answer_that_is_cached_by_resource_version_is_not_trusted():
+@pytest.mark.parametrize("read", [dict, deepcopy])
+def test_an_answer_that_is_cached_by_resource_version_is_not_trusted(read):
     answers = {}
 
     def is_available(cluster):
-        web = cluster.get("Deployment", "web")
+        web = read(cluster.get("Deployment", "web"))
         version = web["metadata"]["resourceVersion"]
         if version not in answers:
             answers[version] = web["status"].get("availableReplicas") == 1
