@@ -30,3 +30,15 @@ def test_a_suspended_job_keeps_its_start_time_before_1_36_but_its_deadline_begin
     cluster.patch("Job", "work", {"spec": {"suspend": False}})
     assert cluster.run_for("30s").get("Job", "work")["status"]["active"] == 1
     assert cluster.run_for("35s").get("Job", "work")["status"]["conditions"][-1]["reason"] == "DeadlineExceeded"
+
+
+@pytest.mark.parametrize("options", [{"debug": True}, pytest.param({"control_planes": 3}, marks=pytest.mark.slow)])
+def test_the_apiserver_accepts_the_new_start_time_of_a_resumed_job(options):
+    cluster = Cluster(nodes=1, kubernetes_version="1.34", **options)
+    cluster.apply(make("batch/v1", "Job", "work", spec=job_spec(9000)))
+    cluster.run_for("10s").patch("Job", "work", {"spec": {"suspend": True}})
+    former_start = cluster.run_for("10s").get("Job", "work")["status"]["startTime"]
+    cluster.patch("Job", "work", {"spec": {"suspend": False}})
+    status = cluster.run_for("10s").get("Job", "work")["status"]
+    assert status["startTime"] > former_start
+    assert status["active"] == 1

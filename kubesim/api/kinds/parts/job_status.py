@@ -40,6 +40,10 @@ def _true_condition_types(status: Object) -> set[str]:
     return {condition["type"] for condition in status.get("conditions") or () if condition.get("status") == TRUE}
 
 
+def _has_false_condition(status: Object, type_: str) -> bool:
+    return any(condition["type"] == type_ and condition.get("status") == "False" for condition in status.get("conditions") or ())
+
+
 def _uncounted_errors(pods: Object) -> Iterator[FieldError]:
     seen: set[str] = set()
     for name in ("succeeded", "failed"):
@@ -149,7 +153,9 @@ def _transition_errors(spec: Object, true_now: set[str], true_before: set[str], 
     start, end = after.get("startTime"), after.get("completionTime")
     if end and before.get("completionTime") and end != before["completionTime"]:
         yield field.invalid("status.completionTime", end, "field is immutable")
-    if before.get("startTime") and start != before["startTime"] and not spec.get("suspend"):
+    # A Job that has kept its ``startTime`` while it was suspended gets a new one, after ``spec.suspend`` has become false.
+    is_resuming = "Suspended" in true_before and _has_false_condition(after, "Suspended")
+    if before.get("startTime") and start != before["startTime"] and not spec.get("suspend") and not is_resuming:
         yield field.invalid("status.startTime", start, "field is immutable for unsuspended job once set")
     if "SuccessCriteriaMet" in true_before and "SuccessCriteriaMet" not in true_now:
         yield field.invalid(_CONDITIONS_PATH, field.OMITTED, "cannot disable the SuccessCriteriaMet=True condition")
