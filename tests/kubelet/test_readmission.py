@@ -63,3 +63,15 @@ def test_a_node_that_has_shrunk_admits_its_oldest_pods(is_older_deleted, expecte
     if is_older_deleted:
         cluster.delete("Pod", "older")
     assert phase_and_reason(cluster.run_for("1m"), "newer") == expected
+
+
+@pytest.mark.parametrize(("amount", "expected"), [(None, ("Running", None)), ("0", ("Failed", "OutOfexample.com/dongle"))])
+def test_an_extended_resource_counts_only_if_the_node_lists_it(amount, expected):
+    cluster = Cluster(nodes=[builders.node(**{"example.com/dongle": "1"})], debug=True)
+    pod = builders.pod("db")
+    pod["spec"]["containers"][0]["resources"]["limits"] = {"example.com/dongle": "1"}
+    cluster.apply(pod)
+    amounts = {"example.com/dongle": amount}
+    cluster.run_for("10s").patch("Node", "node-1", {"status": {"capacity": amounts, "allocatable": amounts}}, subresource="status")
+    cluster.run_for("1s").fail_node("node-1", "10s")
+    assert phase_and_reason(cluster.run_for("1m"), "db") == expected
