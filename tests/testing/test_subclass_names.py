@@ -74,3 +74,21 @@ def test_a_model_can_be_rebuilt_from_its_fields_or_from_an_old_pickle():
     unpickled = object.__new__(DefaultModel)
     vars(unpickled).update(seed=3, latencies=model.latencies, images={}, _known={})
     assert unpickled.image("web") == model.image("web")
+
+
+def test_a_used_model_can_be_rebuilt_from_its_attributes():
+    model = DefaultModel(seed=3)
+    image = model.image("web")
+    assert DefaultModel(**vars(model)).image("web") == image
+
+
+def test_a_model_does_not_hide_the_post_init_of_a_mixin():
+    class Named:
+        def __post_init__(self):
+            self.name = f"model-{self.seed}"
+
+    @dataclasses.dataclass
+    class NamedModel(DefaultModel, Named):
+        pass
+
+    assert NamedModel(seed=3).name == "model-3"

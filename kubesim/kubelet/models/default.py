@@ -12,7 +12,7 @@ parsed container spec.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from functools import cached_property
+from functools import lru_cache
 
 from kubesim.api.memo import IdentityMemo
 from kubesim.kernel.rng import Stream
@@ -31,6 +31,7 @@ NO_SCRIPT = CommandRun(after_ns=0, code=None)
 MEBIBYTE = 1 << 20
 Range = tuple[int, int]  # (low, high), both inclusive
 SIGTERM = 15
+IMAGE_CACHE_SIZE = 4096
 
 
 @dataclass(frozen=True)
@@ -69,6 +70,13 @@ class Latencies:
 _behaviour_cache: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations: {})
 
 
+@lru_cache(IMAGE_CACHE_SIZE)
+def _unlisted_image(seed: int, image: str) -> Image:
+    stream = Stream(seed, f"kubelet/image/{image}")
+    base_bytes = 8 * MEBIBYTE * (1 << stream.below(6))  # 8, 16, 32, 64, 128 or 256 MiB
+    return Image(base_bytes + stream.below(8 * MEBIBYTE))
+
+
 @dataclass
 class DefaultModel:
     """The default ``Model``: containers start, pass their probes and obey SIGTERM, unless annotations or their command say otherwise.
@@ -87,10 +95,8 @@ class DefaultModel:
     def __post_init__(self) -> None:
         if vars(self).get("_known") is None:
             vars(self).pop("_known", None)  # it would hide a subclass's method of that name
-
-    @cached_property  # not a field, which a model that an earlier release has pickled would lack
-    def __image_cache(self) -> dict[str, Image]:
-        return {}
+        if mixin_post_init := getattr(super(), "__post_init__", None):  # a subclass may list a mixin after this class
+            mixin_post_init()
 
     def behaviour(self, pod: Object) -> PodBehaviour:
         """Parse the Pod's annotations."""
@@ -118,18 +124,10 @@ class DefaultModel:
 
     def image(self, image: str) -> Image:
         """The entry in ``images``, or else an image of 8 to 264 MiB whose size depends only on its name and the seed."""
-        known = self.__image_cache.get(image)
-        if known is None:
-            known = self.__image_cache[image] = self.__look_up(image)
-        return known
-
-    def __look_up(self, image: str) -> Image:
         for pattern, found in self.images.items():
             if pattern == image or fnmatchcase(image, pattern):
                 return found
-        stream = Stream(self.seed, f"kubelet/image/{image}")
-        base_bytes = 8 * MEBIBYTE * (1 << stream.below(6))  # 8, 16, 32, 64, 128 or 256 MiB
-        return Image(base_bytes + stream.below(8 * MEBIBYTE))
+        return _unlisted_image(self.seed, image)
 
     def pull_ns(self, stream: Stream, image: Image, is_present: bool) -> int:
         """The time to resolve the tag, plus size / bandwidth if the image must be transferred."""
