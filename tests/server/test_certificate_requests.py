@@ -5,8 +5,10 @@ import json
 import ssl
 import urllib.request
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+import pytest
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -14,6 +16,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from kubesim.apiserver.requests import Request
+from kubesim.kernel.time import DAY, EPOCH_NS
+from kubesim.server.apiserver.auth import signing
+from kubesim.server.apiserver.auth.certificates import make_authority
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow
 
 if TYPE_CHECKING:
     from kubesim.server.embedded import Embedded
@@ -58,3 +64,14 @@ def test_a_user_gets_a_certificate(kubesim: "Embedded", tmp_path: Path) -> None:
     with urllib.request.urlopen(call, context=context, timeout=30) as answer:
         user: dict[str, Any] = json.load(answer)["status"]["userInfo"]
     assert (user["username"], "developers" in user["groups"]) == ("jane", True)
+
+
+@pytest.mark.parametrize(("real_days", "valid_days"), [(-500, 365), (10, 365), (366, 730), (600, 730), (800, 1095)])
+def test_the_real_clock_extends_a_default_lifetime_only_by_whole_years(
+    real_days: int, valid_days: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority = signing.CertificateAuthority(make_authority(is_always_valid=True), AlwaysAllow())
+    request, _ = make_request("jane", "developers")
+    monkeypatch.setattr(signing, "time", SimpleNamespace(time_ns=lambda: EPOCH_NS + real_days * DAY))
+    certificate = authority.sign(request, ["client auth"], 365 * DAY, EPOCH_NS)
+    assert authority.expires_ns(certificate) == EPOCH_NS - signing.BACKDATE_NS + valid_days * DAY

@@ -94,13 +94,14 @@ class CertificateAuthority:
 def _end_of_validity(start_ns: int, duration_ns: int) -> datetime:
     """Return when a certificate expires that is valid from a virtual time.
 
-    TLS checks it against the real clock, which may be years ahead. The default lifetime then counts from the real time, since the
-    certificate would otherwise be useless. A shorter one stays exact, so that a test can let it expire in virtual time.
+    TLS checks it against the real clock, which may be years ahead. The default lifetime then grows by whole years, so that the
+    certificate works and repeated runs agree on its end. A shorter one stays exact, so that a test can let it expire in virtual time.
     """
     end_ns = start_ns + duration_ns
-    real_ns = time.time_ns()
-    if duration_ns >= DURATION_NS_MAX and end_ns < real_ns + DAY:
-        end_ns = real_ns + duration_ns
+    if duration_ns >= DURATION_NS_MAX:
+        real_tomorrow_ns = time.time_ns() + DAY
+        while end_ns < real_tomorrow_ns:
+            end_ns += duration_ns
     return _to_datetime(end_ns)
 
 
