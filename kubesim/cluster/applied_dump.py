@@ -11,9 +11,10 @@ import orjson
 
 from kubesim.api.documents import value_at
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.meta import uid_of, with_annotations, with_field
+from kubesim.api.meta import annotations_of, uid_of, with_annotations, with_field
 from kubesim.api.patch_paths import Part, Path, root_of, shown, values_by_path
 from kubesim.api.problems import Problem
+from kubesim.cluster.applied_storage import CLASSES, IMMUTABLE_FIELDS
 from kubesim.cluster.decode import Decoded
 from kubesim.cluster.three_way import LAST_APPLIED, with_null_entries, with_null_fields
 from kubesim.snapshot.declared import is_inferred, last_applied
@@ -31,6 +32,8 @@ IMMUTABLE_PARTS = {
     "PersistentVolume": "spec",
     "ResourceClaimTemplate": "spec",
 }
+# By resource, the fields that an update may not change, and that a placeholder has made up.
+MADE_UP_FIELDS = {"secrets": ("type",), "runtimeclasses.node.k8s.io": ("handler",), CLASSES: IMMUTABLE_FIELDS}
 # Matches "KIND PATH" of the fields that the apiserver, a controller or the deploying tool adds to a manifest.
 ADDED_FIELDS = re.compile(
     r"""(?x)
@@ -58,6 +61,14 @@ class DumpedObjects:
             return decoded
         warnings += self.doubts(decoded, live)
         return self._blanked_alike(decoded, live, warnings)
+
+    def replaces_placeholder(self, decoded: Decoded, live: Object | None) -> bool:
+        """Return whether a manifest differs from a placeholder in an immutable field, as a TLS Secret does in its ``type``."""
+        if live is None or not is_placeholder(live) or LAST_APPLIED in annotations_of(live):
+            return False
+        resource, _, _ = decoded.key
+        given = decoded.object
+        return any(name in given and given[name] != live.get(name) for name in MADE_UP_FIELDS.get(resource, ()))
 
     def _is_dumped(self, decoded: Decoded, live: Object) -> bool:
         dumped = self._snapshot.get(*decoded.key)

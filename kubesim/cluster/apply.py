@@ -17,7 +17,7 @@ from kubesim.api.problems import MISSING_NAMESPACE, ManifestError, Problem
 from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOKS
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import FunctionWebhooks
-from kubesim.apiserver.requests import Request
+from kubesim.apiserver.requests import Request, delete
 from kubesim.cluster import applied_devices, applied_nodes, applied_storage
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
@@ -119,6 +119,9 @@ class Applier:
         _, _, name = decoded.key
         return self._apiserver.peek(*decoded.key) if name else None
 
+    def _replaces_placeholder(self, decoded: Decoded) -> bool:
+        return self._dump is not None and self._dump.replaces_placeholder(decoded, self._live(decoded))
+
     def _request(self, decoded: Decoded, live: Object | None) -> Request:
         """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
         kind, manifest_kind = decoded.version.stored, decoded.version.manifest_kind
@@ -149,8 +152,8 @@ class Applier:
                 if each.version.is_pending:
                     # Its CustomResourceDefinition is not installed yet.
                     problems += _validate_offline(each) if request.verb == "create" else ()
-                elif applied_storage.replaces_built_in(self._apiserver, each):
-                    # It changes an immutable field of the built-in StorageClass, so a dry run of the patch would fail.
+                elif applied_storage.replaces_built_in(self._apiserver, each) or self._replaces_placeholder(each):
+                    # It changes an immutable field of an object that kubesim has made up, so a dry run of the patch would fail.
                     problems += _validate_offline(each)
                 else:
                     results.append(self._dry_run_object(each, request, warnings))
@@ -194,6 +197,8 @@ class Applier:
     def _write(self, decoded: Decoded, request: Request, seen: Object | None, kubelets: Kubelets | None) -> Object:
         """Write an object. ``seen`` is the live object for which ``request`` was built."""
         resource, _, name = decoded.key
+        if self._replaces_placeholder(decoded):
+            self._call(delete(*decoded.key))
         if resource == applied_storage.CLASSES:
             applied_storage.resolve_class_conflict(self._apiserver, decoded)
         live = self._live(decoded)

@@ -13,7 +13,7 @@ from kubesim.cluster.three_way import LAST_APPLIED
 from kubesim.snapshot.declared import OUTLINE, with_outline
 from kubesim.testing import builders
 from tests.snapshot.deploying import TOOLS, deploy, dumped, snapshot
-from tests.snapshot.objects import budget, dump, job, obj, service
+from tests.snapshot.objects import budget, deployment, dump, job, obj, service
 from tests.snapshot.test_redaction import LEAKY, SECRET, SPEC, redacted
 
 POD_FIELDS = {
@@ -149,6 +149,18 @@ def test_blanked_values_do_not_count_as_a_change_of_an_immutable_field(tmp_path)
     container["image"] = "once:2"
     with pytest.raises(ManifestError, match="immutable"):
         cluster.apply(once)
+
+
+@pytest.mark.slow
+def test_a_manifest_replaces_the_immutable_fields_of_a_placeholder(tmp_path):
+    key_pair = obj("v1", "Secret", "tls", type="kubernetes.io/tls", data={"tls.crt": "eA==", "tls.key": "eA=="})
+    web = deployment("web", 1, volumes=[{"name": "tls", "secret": {"secretName": "tls"}}])
+    cluster = dumped(deploy(Cluster(1), "helm", key_pair, web).run_for("1m"), tmp_path)
+    assert cluster.get("Secret", "tls")["type"] == "Opaque"
+    cluster.apply(key_pair, web)
+    assert cluster.get("Secret", "tls")["type"] == "kubernetes.io/tls"
+    with pytest.raises(ManifestError, match="immutable"):
+        cluster.apply(key_pair | {"type": "Opaque"})
 
 
 def words(value):
