@@ -47,13 +47,17 @@ def time_store(open_store: Callable[[ExitStack], OpenStore], pairs: dict[bytes, 
 
 def store_seconds(key_count: int, rounds: int) -> dict[str, dict[str, Seconds]]:
     """Return the times by operation, and then by store. The keys are written and read in two random orders."""
+
+    def measure(name: str) -> dict[str, float]:
+        click.echo(f"running {name}", err=True)
+        return time_store(stores[name], pairs, read_keys)
+
     random = Random(1)
     keys = [b"/registry/pods/default/web-%08x" % number for number in range(key_count)]
     pairs = {key: random.randbytes(VALUE_BYTES) for key in random.sample(keys, key_count)}
     read_keys = random.sample(keys, key_count)
     stores = {OURS: open_ours, **PEERS}
-    measurements = {name: partial(time_store, open_store, pairs, read_keys) for name, open_store in stores.items()}
-    runs = alternate(measurements, rounds)
+    runs = alternate({name: partial(measure, name) for name in stores}, rounds)
     seconds = {}
     for operation in ("put", "get"):
         seconds[operation] = {name: [run[operation] for run in runs[name]] for name in stores}
