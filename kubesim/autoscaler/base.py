@@ -11,7 +11,7 @@ from kubesim._core.autoscaler.pod_tracking import AutoscalerBase
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.checks import DEVICES_WARNING, is_too_large, serves_extended_resource, unusable_pool_warnings
-from kubesim.autoscaler.cloud import Cloud
+from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain_rules import KeepReason, Reason
 from kubesim.autoscaler.environment import Environment
 from kubesim.autoscaler.fleet import Fleet
@@ -100,6 +100,10 @@ class Autoscaler(AutoscalerBase, ABC):
     @abstractmethod
     def why_no_node(self, pod: Pod) -> str:
         """Describe what the autoscaler is doing for an unschedulable Pod, or why it does nothing."""
+
+    @abstractmethod
+    def is_too_slow(self, offering: Offering) -> bool:
+        """Return whether each node of an offering is abandoned, or expires, before it can run a Pod."""
 
     def interrupt(self, node: Node, notice_ns: int) -> None:
         """Handle a spot interruption: the cloud terminates the node after ``notice_ns``."""

@@ -20,10 +20,14 @@ def pool(name="general", price=1, **more):
     return {"name": name, "price": price, "allocatable": {"cpu": 4, "memory": "16Gi"}, **more}
 
 
+def node_pool(name, expire_after, consolidate_after, **more):
+    spec = {"template": {"spec": {"expireAfter": expire_after}}, "disruption": {"consolidateAfter": consolidate_after}, **more}
+    return {"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": name}, "spec": spec}
+
+
 def karpenter(jobs, pools, expire_after="720h", consolidate_after="0s", **options):
-    spec = {"template": {"spec": {"expireAfter": expire_after}}, "disruption": {"consolidateAfter": consolidate_after}}
-    node_pool = {"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "main"}, "spec": spec}
-    return replay(jobs, autoscaler="karpenter", pools=pools, autoscaler_options={"node-pools": [node_pool]}, **options)
+    node_pools = [node_pool("main", expire_after, consolidate_after)]
+    return replay(jobs, autoscaler="karpenter", pools=pools, autoscaler_options={"node-pools": node_pools}, **options)
 
 
 def test_overlapping_launches_that_all_time_out_end_the_replay_in_both_modes():
@@ -138,3 +142,34 @@ def test_a_replay_does_not_wait_for_a_time_that_no_run_reaches(options):
     results = replay(STAGGERED, **{"autoscaler": "cluster-autoscaler", "pools": [pool()], **options})
     assert results.metrics["duration_seconds"] < 3600
     assert "is pending at the end (2 such Pods)" in str(results.warnings)
+
+
+def test_a_replay_waits_for_a_long_scale_up_delay():
+    jobs = [{"arrival": 0, "duration": 600, "cpu": 3}, {"arrival": "23h", "duration": 600, "cpu": 7}]
+    slow_pools = [pool(name, provision_time="20m") for name in "abcd"]
+    large_pool = pool("large", allocatable={"cpu": 8, "memory": "16Gi"})
+    options = {"new-pod-scale-up-delay": "24h"}
+    with pytest.warns(UserWarning, match="the run may never end") as caught:
+        results = replay(jobs, autoscaler="cluster-autoscaler", pools=[*slow_pools, large_pool], autoscaler_options=options)
+    assert len(caught) == 1
+    assert results.metrics["jobs_unfinished"] == 0
+
+
+def test_a_replay_waits_for_a_late_consolidation_that_frees_a_limit():
+    jobs = [
+        {"arrival": 0, "duration": None, "cpu": 1, "node_selector": "karpenter.sh/nodepool=web"},
+        {"arrival": 0, "duration": 600, "cpu": 3, "node_selector": "karpenter.sh/nodepool=batch"},
+        {"arrival": 1000, "duration": 600, "cpu": 7, "node_selector": "karpenter.sh/nodepool=batch"},
+    ]
+    pools = [pool(), pool("large", price=2, allocatable={"cpu": 8, "memory": "16Gi"})]
+    node_pools = [node_pool("web", "1h", "0s"), node_pool("batch", "Never", "24h", limits={"cpu": "8"})]
+    with pytest.warns(UserWarning, match="the run may never end"):
+        results = replay(jobs, autoscaler="karpenter", pools=pools, autoscaler_options={"node-pools": node_pools})
+    assert results.jobs["state"][2] == "Completed"
+
+
+@pytest.mark.parametrize("duration", [None, 3600])
+def test_overlapping_expiries_end_the_replay_if_the_jobs_left_are_endless_or_stalled(duration):
+    jobs = [{"arrival": arrival, "duration": duration, "cpu": 3} for arrival in range(0, 600, 100)]
+    short_job = {"arrival": 0, "duration": 10, "cpu": 1}
+    assert STOPPED in str(karpenter([short_job, *jobs], [pool(provision_time="5m")], "10m").warnings)

@@ -23,7 +23,7 @@ from kubesim.autoscaler.ca.expanders import Option, choose
 from kubesim.autoscaler.ca.groups import Group, make_groups
 from kubesim.autoscaler.ca.scale_up import ScaleUpPlanner, filter_out_schedulable, is_healthy
 from kubesim.autoscaler.ca.shrinking import ScaleDownController
-from kubesim.autoscaler.cloud import Cloud
+from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain_rules import KeepReason
 from kubesim.autoscaler.environment import TICK_NS, Alarm, Environment, next_period, round_up_to_tick
 from kubesim.autoscaler.fleet import Cause
@@ -160,8 +160,11 @@ class ClusterAutoscaler(Autoscaler):
         """Schedule the loop for the end of each backoff. A retry that is certain to fail gets a background timer."""
         for group in self.groups:
             if group.backoff_until_ns > self.kernel.now_ns:
-                is_too_slow = group.offering.provision_time_ns > self.options.max_node_provision_time_ns
-                self.wake_at(group.backoff_until_ns, is_background=is_too_slow or group.offering.stock_out_count > 0)
+                self.wake_at(group.backoff_until_ns, is_background=self.is_too_slow(group.offering) or group.offering.stock_out_count > 0)
+
+    def is_too_slow(self, offering: Offering) -> bool:
+        """Return whether the nodes of an offering take longer to start than ``max-node-provision-time``."""
+        return offering.provision_time_ns > self.options.max_node_provision_time_ns
 
     def _grow_to_min(self) -> bool:
         """With ``enforce-node-group-min-size``, grow the pools that are below their minimum. Return whether any has grown."""

@@ -237,6 +237,12 @@ class Karpenter(Autoscaler):
         self.wake(has_new_pod=True)
         return None
 
+    def is_too_slow(self, offering: Offering) -> bool:
+        """Return whether the nodes of an offering register too late, or have expired by then in every NodePool."""
+        if offering.provision_time_ns > REGISTRATION_NS_MAX:
+            return True
+        return all(each.pool.expire_after_ns <= offering.provision_time_ns for each in self.state.catalogues)
+
     def _launch_timeout(self, offering: Offering, pool: NodePool) -> tuple[int, Callable[[], object]]:
         """Return after how long a launch is abandoned, and what to call then. A node's age counts from its launch, as a NodeClaim's."""
         if pool.expire_after_ns >= REGISTRATION_NS_MAX or not self.removes_healthy_nodes:

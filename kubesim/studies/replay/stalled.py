@@ -34,13 +34,15 @@ class StallDetector:
         self._player = player
         self._autoscaler = autoscaler
         self._expiry_count = 0
+        self._lifetime_ns = ENDLESS_NS  # the longest that any node may live; known from the first expiry on
         self._arrived_count = 0  # the player's, when ``_interruptions`` was last cleared
         # (unit, its saved work) -> the values of ``_expiry_count`` at which it was interrupted
         self._interruptions: dict[tuple[int, int], set[int]] = {}
         self._stalled_pods: set[int] = set()
         self._first_stalled_job = ""  # its description, for the warning
         autoscaler.on_expiry.append(self._on_node_expiry)
-        autoscaler.fleet.on_timeout.append(FutileLaunches(player, self._can_job_end).on_timeout)
+        futile_launches = FutileLaunches(player, autoscaler, self._can_job_end, self._can_pod_finish)
+        autoscaler.fleet.on_timeout.append(futile_launches.on_timeout)
 
     def _can_job_end(self) -> bool:
         """Return whether a unit is working that has an end, and is not stalled."""
@@ -48,10 +50,17 @@ class StallDetector:
         stalled_units = set(map(progress.unit_of, self._stalled_pods))
         return progress.ending_count > sum(map(progress.is_working, stalled_units))
 
+    def _can_pod_finish(self, pod: int) -> bool:
+        """Return whether a Pod has an end, and a node may live long enough for it to finish or to save its work."""
+        progress = self._player.progress
+        run_ns = progress.time_to_save_ns(progress.unit_of(pod))
+        return pod not in self._stalled_pods and run_ns < min(self._lifetime_ns, ENDLESS_NS)
+
     def _on_node_expiry(self, node_name: str, lifetime_ns: int) -> None:
         if not self._expiry_count:  # watch the ends of Pods only from the first expiry on
             self._player.on_end.append(self._on_pod_end)
         self._expiry_count += 1
+        self._lifetime_ns = lifetime_ns
         for pod in self._player.pods_of_node(node_name):
             run_ns = self._run_ns(pod)
             if run_ns and run_ns >= lifetime_ns:
