@@ -1,8 +1,12 @@
 """``IndexedOrder``: find the first job of a batch queue that may start, without looking at most of the others.
 
-The jobs are in a binary tree that keeps similar ones together. Each subtree has the lowest rank of its *members*, the jobs that wait now,
-and the minimum of their *profiles*, the vectors by which a ``JobFilter`` judges them. For example, jobs with (8, 16) and (12, 4) of cpu and
-memory have the minimum (8, 4). If no node has that much free, a search skips both.
+All jobs of the trace are in a fixed binary tree that keeps similar ones together. The *members* are the jobs that wait now, and a job's
+*rank* is its position in the queue's order. Each subtree stores the lowest rank of its members, and the minimum of their *profiles*, the
+vectors by which a ``JobFilter`` judges them. For example, jobs with (8, 16) and (12, 4) of cpu and memory have the minimum (8, 4). If no
+node has that much free, a search skips both.
+
+``take`` hides a member from later searches until ``rewind``. The other members are *visible*. A hidden member counts in the minimum
+profiles, but not in the lowest ranks.
 
 A subtree whose members were all too large is not searched again until it gets a new member, or a node of their *partition* (the nodes that
 they may use) gains free resources.
@@ -26,22 +30,22 @@ import numpy as np
 cdef enum:
     LEAF_JOBS_MAX = 8
     ROOT = 0
-    NO_RANK = 0x7FFFFFFF  # behind every rank
+    NO_RANK = 0x7FFFFFFF  # greater than every real rank
 
 
 cdef struct Subtree:
-    int32_t rank               # the lowest of its visible members, or NO_RANK
+    int32_t rank               # the lowest rank of its visible members, or NO_RANK
     int32_t parent             # -1 for the root
     int32_t right              # its right child, or 0 in a leaf. The left child is the next subtree
     int32_t start, end         # its range of ``slots``
-    int32_t owner, partition   # that of all its jobs, or SEVERAL
-    int64_t too_large_at       # the version of the partitions at which all its visible members were too large, or 0
+    int32_t owner, partition   # the one that all its jobs share, or SEVERAL
+    int64_t too_large_at       # ``partitions.version`` when a search last found all its visible members too large, or 0
 
 
 cdef struct Slot:  # a job's place in the tree
     int32_t job
     int32_t leaf
-    int32_t rank  # NO_RANK unless the job is *visible*: a member that was not taken
+    int32_t rank  # NO_RANK unless the job is visible
 
 
 @cython.final
@@ -59,7 +63,7 @@ cdef class IndexedOrder(Order):
     cdef const int64_t[::1] rank_J
     cdef Subtree *subtrees      # in pre-order
     cdef Py_ssize_t subtree_count
-    cdef int64_t *minimum_TX    # the minimum profile of each subtree's members, and then one of scratch space
+    cdef int64_t *minimum_TX    # the minimum profile of each subtree's members, and one more row as scratch space
     cdef Slot *slots            # sorted by code
     cdef int32_t *slot_J
     cdef int32_t *job_by_rank
@@ -67,8 +71,9 @@ cdef class IndexedOrder(Order):
     cdef uint8_t *is_taken_J
     cdef int32_t *taken         # the jobs that ``take`` has returned since the last ``rewind``
     cdef Py_ssize_t taken_count
-    cdef Py_ssize_t unhidden    # the job that was taken last, if it is still visible, or -1. Often no search follows that must skip it
-    cdef int32_t best_rank      # the lowest that the current search has found
+    # The job that was taken last, if it is not hidden yet, or -1. The next search hides it, which saves the work if ``rewind`` comes first.
+    cdef Py_ssize_t unhidden
+    cdef int32_t best_rank      # the lowest rank of a passing job that the current search has found
 
     def __init__(self, JobFilter job_filter not None, rank_J, code_J):
         cdef Py_ssize_t slot, job, count = len(rank_J)
@@ -200,7 +205,10 @@ cdef class IndexedOrder(Order):
     # ---- searching -----------------------------------------------------------------------------------------------------------
 
     cdef inline bint search(self, Py_ssize_t index) except -1:
-        """Lower ``best_rank`` to that of a subtree's first job that passes. Return whether all its visible members proved too large."""
+        """Look in a subtree for a job that passes the filter and precedes ``best_rank``, and lower ``best_rank`` to the first such job's.
+
+        Return True if all the subtree's visible members proved too large, and False if some are not, or were not tested.
+        """
         cdef Subtree *subtree = &self.subtrees[index]
         if subtree.rank == NO_RANK:
             return True
@@ -241,7 +249,7 @@ cdef class IndexedOrder(Order):
         return are_all_too_large
 
     cdef int64_t *write_ranks(self, Py_ssize_t index, int64_t *ranks) noexcept:
-        """Write the ranks of a subtree's visible members, and return the address behind them."""
+        """Write the ranks of a subtree's visible members, and return the address after the last."""
         cdef const Subtree *subtree = &self.subtrees[index]
         cdef Slot slot
         if subtree.rank == NO_RANK:
@@ -292,7 +300,7 @@ cdef class IndexedOrder(Order):
         return rank
 
     cdef void update_minima(self, Py_ssize_t leaf) noexcept:
-        """Compute the minimum profile of a leaf again, and those above it, up to the first that stays the same."""
+        """Recompute the minimum profile of a leaf and of its ancestors, until one stays the same."""
         cdef Py_ssize_t column, right, index = leaf, width = self.job_filter.width
         cdef int64_t *of_leaf = self.minimum_of(self.subtree_count)
         cdef Slot slot
@@ -324,7 +332,10 @@ cdef inline Py_ssize_t common(Py_ssize_t first, Py_ssize_t second) noexcept:
 
 
 cdef Py_ssize_t split(const int64_t *codes, Py_ssize_t start, Py_ssize_t end) noexcept:
-    """Return where the highest bit changes in which a range of sorted codes differs, or its middle if they are all equal."""
+    """Split a range of sorted codes by the highest bit in which they differ, and return the position of the first that has this bit set.
+
+    For 0b100, 0b101 and 0b110, that is the position of 0b110. If all codes are equal, return the middle of the range.
+    """
     cdef Py_ssize_t middle, low = start, high = end - 1
     cdef int64_t first = codes[low], last = codes[high]
     if first == last:

@@ -1,7 +1,7 @@
 """List the nodes that each group of a batch queue's jobs may use, and record when their free resources change.
 
-As in Slurm, a *partition* is a set of nodes with the jobs that wait for them. The jobs with the selector ``pool=a`` have one, and the jobs
-without a selector have another, which overlaps it. When a job ends in pool b, the jobs that wait for pool a need no new test.
+As in Slurm, a *partition* is a set of nodes with the jobs that wait for them. The jobs with the selector ``pool=a`` have one partition,
+and the jobs without a selector have another, which overlaps it. When a job ends in pool b, those that wait for pool a need no new test.
 
 A *mask* is the exact set of nodes that one Pod spec allows. Several masks can share a partition, as when their specs differ only in
 priority. The partition then has the nodes of all of them.
@@ -17,7 +17,7 @@ from kubesim._core.batch.memory cimport reallocate, zeroed
 
 @cython.final
 cdef class Partitions:
-    """The rows of each partition, and the partitions of each row. ``partition_M`` numbers the partitions from 0."""
+    """The rows of each partition, and the partitions of each row. ``partition_M`` gives each mask's partition, numbered from 0."""
 
     def __init__(self, partition_M):
         cdef Py_ssize_t mask
@@ -33,7 +33,7 @@ cdef class Partitions:
         PyMem_Free(self.start_N)
 
     cdef int read(self, const uint8_t[:, ::1] allowed_MN) except -1:
-        """Take the nodes from the masks. Every partition counts as having gained resources."""
+        """Rebuild both lists from the nodes that each mask allows. Every partition then counts as having gained resources."""
         cdef Py_ssize_t mask, row, row_count = allowed_MN.shape[1]
         cdef bytearray table = bytearray(self.count * row_count)
         cdef char *has_KN = table

@@ -2,7 +2,7 @@
 
 
 cdef class PolledQueue:
-    cdef bint is_step_due  # the loop must call ``step`` after all other events of this instant
+    cdef bint is_step_due  # whether the loop must call ``step`` after all other events of this instant
 
     cpdef int step(self) except -1
     cpdef int on_job_arrival(self, Py_ssize_t job) except -1

@@ -9,16 +9,16 @@ cpdef enum:  # the columns of a job's *size*. A job whose size is at least as la
     RUN_TIME_NS  # its estimated run time
     POD_COUNT    # how many of its Pods must start together
     GPU_MILLI    # the GPU request of its smallest Pod in thousandths; 0 if individual GPUs are not tracked
-    REQUESTS     # the first request of that Pod. The others follow, and the last is its 1 of the resource "pods"
+    REQUESTS     # the first column of that Pod's requests, one for each resource. The last is for the resource "pods", and is 1
 
 
 cdef struct Summary:  # of one partition
-    int64_t version            # for the user of the summary to tell whether it is out of date; 0 at first
-    int64_t *points_FR         # the Pareto front, without the resource "pods", of which each usable node has enough
+    int64_t version            # as passed to ``Summaries.read``, so that the caller can tell whether it is out of date; 0 at first
+    int64_t *points_FR         # the Pareto front of the usable nodes. It omits the resource "pods", since each has room for a Pod
     Py_ssize_t point_count
     Py_ssize_t width           # the length of a point
-    int64_t *total_R           # the sum over all nodes, if there are gangs
-    int32_t *usable_rows       # the nodes that have the smallest request of each resource free
+    int64_t *total_R           # the sum of the free amounts of all its nodes; computed only if there are gangs
+    int32_t *usable_rows       # the *usable* nodes: those that have at least ``Summaries.smallest_R`` free
     Py_ssize_t usable_count, usable_capacity
 
 
@@ -27,7 +27,7 @@ cdef class Summaries:
     cdef NodeResources resources
     cdef Summary *items       # one for each partition
     cdef Py_ssize_t count
-    cdef int64_t *smallest_R  # the smallest request of any job
+    cdef int64_t *smallest_R  # for each resource, the smallest request of any job
     cdef int64_t *largest_R   # the largest; capping the free amounts at it leaves fewer points
     cdef bint has_gangs
 

@@ -3,8 +3,8 @@
 For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the *Pareto front* has the *points* (4, 8) and (2, 16): those that no
 other node equals or exceeds in every resource. A Pod can fit on a node only if it fits within a point.
 
-Each *partition*, the nodes that a group of jobs may use, has a summary of its own. Otherwise one idle pool of nodes would let all the jobs
-pass that wait for another.
+Each *partition*, the nodes that a group of jobs may use, has a summary of its own. With a single summary, one idle pool of nodes
+would keep the queue from ruling out the jobs that wait for a full pool.
 
 Array suffixes: J jobs, X columns of a job's size (see summaries.pxd), N nodes, R resources, C columns of a node, F points.
 """
@@ -94,7 +94,7 @@ cdef inline void add_to_total(Summary *summary, const int64_t *free_C) noexcept:
 
 
 cdef inline bint write_point(Summaries self, const int64_t *free_C, int64_t *point, Py_ssize_t width) noexcept:
-    """Write a node's capped amounts to ``point``. Return False instead if it has too little of some resource for any job."""
+    """Write a node's free amounts, capped at the largest requests, to ``point``. Return False if no job can fit on the node."""
     cdef Py_ssize_t column
     cdef int64_t free
     for column in range(width):
