@@ -2,7 +2,8 @@
 
 Of the objects outside a hook's own release, these precede it:
 
-- the ResourceQuotas and LimitRanges of the files before the first hook's file, as in ``kubesim run quota.yaml release.yaml``;
+- the ResourceQuotas and LimitRanges of the files before the first hook's file, as in ``kubesim run quota.yaml release.yaml``,
+  but no quota if a later file has a LimitRange;
 - the workloads whose Pods or claims the hook requires, and those that they require in turn.
 
 Other workloads follow the hooks, because ``api.yaml migrate.yaml`` may well be one release.
@@ -28,14 +29,27 @@ def preceding_items(manifest: Manifest, hooks: Sequence[Item], candidates: Seque
     """Return the ``candidates`` that precede the hooks. Both are items of ``manifest``, which has the order of the files."""
     if not hooks:
         return ()
-    hook_sources = {hook.source for hook in hooks}
-    earlier = takewhile(lambda item: item.source not in hook_sources, manifest.items)
-    limits = [item for item in earlier if item.object["kind"] in LIMIT_KINDS]
-    preceding = [item for item in limits if not any(_is_in_release_of(hook, item) for hook in hooks)]
+    preceding = _preceding_limits(manifest, hooks)
     for hook in hooks:
         others = [item for item in candidates if not _is_in_release_of(hook, item)]
         preceding += _required_workloads(hook, others)
     return tuple(item for item in candidates if item in preceding)
+
+
+def _preceding_limits(manifest: Manifest, hooks: Sequence[Item]) -> list[Item]:
+    """Return the ResourceQuotas and LimitRanges that precede the hooks."""
+
+    def limits_among(items: Sequence[Item]) -> list[Item]:
+        limits = (item for item in items if item.object["kind"] in LIMIT_KINDS)
+        return [item for item in limits if not any(_is_in_release_of(hook, item) for hook in hooks)]
+
+    hook_sources = {hook.source for hook in hooks}
+    earlier = list(takewhile(lambda item: item.source not in hook_sources, manifest.items))
+    later = manifest.items[len(earlier) :]
+    # A quota refuses a Pod without requests, so it must not come without a LimitRange that may supply them.
+    if any(item.object["kind"] == "LimitRange" for item in limits_among(later)):
+        return [item for item in limits_among(earlier) if item.object["kind"] == "LimitRange"]
+    return limits_among(earlier)
 
 
 def _is_in_release_of(hook: Item, item: Item) -> bool:

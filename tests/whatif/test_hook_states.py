@@ -15,6 +15,7 @@ from tests.whatif.test_inputs import saved, web
 pytestmark = pytest.mark.slow
 COMMANDS = ("run", "capacity", "preflight", "plan")  # drain and outage install as preflight does
 QUOTA = obj("v1", "ResourceQuota", "team", spec={"hard": {"requests.cpu": "2"}})
+DEFAULTS = obj("v1", "LimitRange", "team", spec={"limits": [{"type": "Container", "defaultRequest": {"cpu": "1"}}]})
 CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 MOUNT = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}}]}
 BESIDE_DB = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "db"}}}
@@ -42,6 +43,12 @@ def job(seconds):
     return plain
 
 
+def hook_without_requests():
+    bare = hook("pre-install", 1)
+    del bare["spec"]["template"]["spec"]["containers"][0]["resources"]
+    return bare
+
+
 def argo_hook(phase):
     annotations = {"argocd.argoproj.io/hook": phase, "argocd.argoproj.io/hook-delete-policy": "HookSucceeded"}
     return with_metadata(hook("", 9), annotations=annotations)
@@ -60,6 +67,8 @@ CASES = {
     "a file for each object": ([[db()], [FIRST], [web(1)]], True),
     "files with the same labels": ([[with_labels(QUOTA, LABELS)], [web(1), with_labels(FIRST, LABELS)]], True),
     "quota of an earlier file": ([[QUOTA], [FIRST], [web(1)]], False),
+    "defaults of a later file": ([[QUOTA], [hook_without_requests()], [DEFAULTS], [web(1)]], True),
+    "defaults of the release": ([[QUOTA], [hook_without_requests(), DEFAULTS, web(1)]], False),
     "quota of the release": ([[QUOTA, FIRST, web(1)]], True),
     "hook of a deletion": ([[web(1), argo_hook("PostDelete")]], True),
     "hook of a sync too": ([[web(1), argo_hook("PostSync,PostDelete")]], False),
