@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from kubesim.api.documents import value_at
 from kubesim.api.meta import uid_of
 from kubesim.api.problems import ManifestError
 from kubesim.cluster import installing, stored_hooks
@@ -18,17 +19,25 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.inspection import pending_causes
 from kubesim.scheduler.pending import PendingCause, describe
 from kubesim.types import Object
+from kubesim.whatif.comparison import Comparison
 from kubesim.whatif.demand import schedulable_demand, workload_key
 from kubesim.whatif.findings import Finding
 from kubesim.whatif.isolation import run_until_idle
 from kubesim.whatif.pods import last_warnings, why_not_ready
 from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites
+from kubesim.whatif.upgrades import await_rollouts
 from kubesim.workload.hooks import Stages, is_hook, is_workload
 from kubesim.workload.manifests import Item, Manifest
 
 WAIT_SECONDS_MAX = 900  # enough for a node autoscaler to bring a node
 MADE_UP = (*SELDOM_GIVEN, *CLASSES)  # only room is in question, so missing Secrets, ConfigMaps, ServiceAccounts and classes are made up
 NOT_RUN_KINDS = ("CronJob", "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
+# These numbers of Pods are equal once a rollout has created its last Pod, and removed the old ones.
+POD_COUNTS = {
+    "DaemonSet": ("status.desiredNumberScheduled", "status.updatedNumberScheduled"),
+    "Deployment": ("spec.replicas", "status.replicas", "status.updatedReplicas"),
+    "StatefulSet": ("spec.replicas", "status.replicas", "status.updatedReplicas"),
+}
 
 
 class HookOutcome(NamedTuple):
@@ -61,10 +70,27 @@ def rehearse_hooks(cluster: Cluster, stages: Stages) -> list[HookOutcome]:
         return try_hooks(cluster, stages.before, stages)
 
     def install(copy: Cluster) -> list[HookOutcome]:
-        settle = partial(run_until_idle, copy, f"{installing.HOOK_SECONDS_MAX}s")
+        settle = partial(_settle, copy, Comparison(copy), stages.main)
         return install_and_try_hooks(copy, stages, partial(_apply_accepted, copy), settle)
 
     return cluster.branch(install)
+
+
+def _settle(cluster: Cluster, comparison: Comparison, release: Manifest) -> None:
+    """Give the Jobs as long as Helm would, and each rollout as long as it advances. The hooks must fit beside all the new Pods."""
+    run_until_idle(cluster, f"{installing.HOOK_SECONDS_MAX}s")
+    unfinished = [workload_key(item.object) for item in release.items if _is_rolling_out(cluster, item.object)]
+    if unfinished:
+        await_rollouts(cluster, comparison, unfinished)
+
+
+def _is_rolling_out(cluster: Cluster, obj: Object) -> bool:
+    """Whether the stored copy of a workload has old Pods, or lacks some."""
+    stored = stored_hooks.stored_copy(cluster, obj) if obj["kind"] in POD_COUNTS and is_workload(obj) else None
+    if stored is None:
+        return False
+    counts = {value_at(stored, path) or 0 for path in POD_COUNTS[obj["kind"]]}
+    return len(counts) > 1
 
 
 def try_hooks(cluster: Cluster, hooks: Sequence[Item], upcoming: Stages | None = None) -> list[HookOutcome]:

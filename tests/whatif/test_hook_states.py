@@ -98,6 +98,13 @@ def test_a_hook_gets_the_room_of_a_job_that_finishes_in_time(command, seconds, e
     assert passes_hook(command, [[job(seconds), web(1), hook("post-install", 6)]], tmp_path, capsys) == expected
 
 
+@pytest.mark.parametrize(("old_cpu", "hook_cpu", "is_harmful"), [("500m", 3, True), ("1100m", 2, False)])
+def test_a_hook_follows_a_slow_rollout(old_cpu, hook_cpu, is_harmful):
+    slow = builders.deployment("web", 6, cpu="1", minReadySeconds=400, strategy=builders.rolling(1, 0))
+    cluster = installed(1, builders.deployment("web", 6, cpu=old_cpu))
+    assert whatif.capacity(cluster, slow, hook("post-upgrade", hook_cpu), limit=8).harmful == is_harmful
+
+
 @pytest.mark.parametrize("given", [list, lambda objects: json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})])
 def test_a_hook_gets_the_pod_of_another_argument(given):
     release = [web(1), hook("pre-install", 1, **AFFINITY)]
