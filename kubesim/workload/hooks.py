@@ -124,7 +124,9 @@ def stages_of(manifest: Manifest, peek: Peek, keeps_lone_hooks: bool = True) -> 
     main = replace(main, warnings=(*main.warnings, *warnings))
     # A workload that the cluster has already serves the hooks with its old Pods.
     candidates = [item for item in main.items if not _is_installed([item], peek)]
-    return Stages(before, main, after, preceding_items(manifest, before, candidates))
+    # One that is recreated has lost its old Pods, and the new ones come first, or the hooks would get their room.
+    recreated = [item for item in main.items if _is_recreated_first(item.object, actions[item.source], peek)]
+    return Stages(before, main, after, (*preceding_items(manifest, before, candidates), *recreated))
 
 
 def as_installed(manifest: Manifest) -> Manifest:
@@ -151,7 +153,17 @@ def _actions(manifest: Manifest, peek: Peek) -> dict[str, str]:
 def _is_installed(items: Iterable[Item], peek: Peek) -> bool:
     """Whether the cluster already has one of the workloads among these items. Hooks do not count."""
     workloads = (item.object for item in items if is_workload(item.object) and not events_of(item.object))
-    return any(peek(RESOURCES[obj["kind"]], namespace_of(obj) or "default", name_of(obj)) for obj in workloads if name_of(obj))
+    return any(_is_stored(obj, peek) for obj in workloads)
+
+
+def _is_stored(workload: Object, peek: Peek) -> bool:
+    name = name_of(workload)
+    return bool(name and peek(RESOURCES[workload["kind"]], namespace_of(workload) or "default", name))
+
+
+def _is_recreated_first(obj: Object, action: str, peek: Peek) -> bool:
+    """Whether an object is a workload that replaces its stored copy as a pre-install or pre-upgrade hook."""
+    return is_workload(obj) and f"pre-{action}" in events_of(obj) and is_recreated(obj) and _is_stored(obj, peek)
 
 
 def _without_skipped_hooks(manifest: Manifest, actions: dict[str, str], keeps_lone_hooks: bool) -> Manifest:

@@ -142,6 +142,12 @@ def test_a_recreated_workload_gets_its_pods_back(question):
     assert not answer.harmful
 
 
+@pytest.mark.parametrize(("cpu", "is_harmful"), [(1, False), (4, True)])
+def test_a_hook_does_not_get_the_room_of_a_recreated_workload(cpu, is_harmful):
+    cache = with_annotations(builders.deployment("cache", 2, cpu="3"), {"helm.sh/hook": "pre-upgrade"})
+    assert whatif.capacity(installed(1, web(1, cpu="1"), cache), [web(1, cpu="1"), cache, hook("pre-upgrade", cpu)]).harmful == is_harmful
+
+
 @pytest.mark.parametrize("control_planes", ["1", "3"])
 @pytest.mark.parametrize("exit_code", [0, 1])
 def test_run_reports_the_failure_of_a_hook_that_expires_at_once(exit_code, control_planes, tmp_path, capsys):
