@@ -214,7 +214,9 @@ def _run_analysis(
     else:
         print_report(f"{answer}\n{answer.assumes}".rstrip(), answer.sections(), headings=True, rows_max=ROWS_MAX)
         click.echo(f"\nSimulated as Kubernetes {answer.kubernetes_version}.")
-        print_warnings(answer._further_warnings())  # last, so that a terminal shows the answer first
+        # A script may discard the tables of an answer that passes, so it gets even the warnings that repeat them.
+        warnings = answer._further_warnings() if answer.harmful else answer.warnings
+        print_warnings(warnings)  # last, so that a terminal shows the answer first
     if report is not None:
         write_report(report, answer.report())
     return int(answer.harmful)

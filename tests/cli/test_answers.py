@@ -68,6 +68,11 @@ def test_the_event_the_diagnosis_and_the_advice_are_printed_once(command, output
     assert not warnings
 
 
+def test_a_passing_preflight_warns_on_standard_error_of_a_workload_that_it_leaves_out(output):
+    _, warnings = output("preflight", [obj("example.com/v1", "Database", "db", spec={"replicas": 3})], "--nodes", "2")
+    assert "default/Database/db is not counted" in warnings
+
+
 def test_each_missing_namespace_takes_one_line(tmp_path, capsys):
     objects = [config_map(name, namespace=namespace) for name in "abc" for namespace in ("shop", "bank")]
     assert main(["run", saved(tmp_path / "all.json", *objects)]) == 2
