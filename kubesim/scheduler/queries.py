@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from kubesim.scheduler.framework.contract import CycleError, Scope
 from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
-from kubesim.scheduler.pending import PendingCause, blocking_first
+from kubesim.scheduler.pending import PendingCause, up_to_last_blocking
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.runtime.cycle import SignatureStateCache
 from kubesim.scheduler.runtime.framework import Framework
@@ -75,7 +75,7 @@ class FilterQueries:
         from kubesim.scheduler.pending import diagnose
 
         causes = diagnose(pod, self._table, self._framework(pod).built_in_filters(pod), sources, is_displaced)
-        return blocking_first(causes)
+        return up_to_last_blocking(causes)
 
     def fits_in_place_of(self, pod: PodInfo, uid: str, node_name: str) -> bool:
         """Return whether the built-in filters would leave a Pod some node once the Pod with this uid has left its node."""

@@ -143,3 +143,11 @@ def test_the_host_ports_that_one_pod_holds_share_a_sentence():
         "It needs the host port 53/TCP; a Pod of default/Pod/b has that port on node-1."
     )
     assert advice(cluster).count("remove or change 80 and 443") == 1
+
+
+def test_causes_narrow_the_nodes_in_order_but_the_text_begins_with_the_blocking_one():
+    cluster = running(MASTER, resident(), pod(cpu="5"), nodes=1)
+    found = causes(cluster)
+    assert [each.blocks for each in found] == [False, True]
+    assert cluster.explanation("alone").causes() == found
+    assert describe(found).startswith("It requests 5 cpu")

@@ -1,7 +1,7 @@
 """``PendingCause``: one reason why a Pod is pending.
 
-A *diagnosis* is a list of causes. First come those that *block* the Pod on the *eligible* nodes, and then those that rule out the others.
-``describe`` prints a cause as "It {asks}; {offers}.":
+A *diagnosis* is a list of causes. It begins with all nodes, and each cause rules out some of those that the earlier causes have left.
+``describe`` begins with the causes that *block* the Pod on the *eligible* nodes, and prints each as "It {asks}; {offers}.":
 
     It requests 37Gi of memory; the most that any node has free is 32Gi.
 """
@@ -39,8 +39,8 @@ class PendingCause:
         hint: How to change the field.
         workload: ``namespace/Kind/name`` if the field is in the Pods of another workload, and otherwise empty.
         is_contention: Whether other Pods are in the way, so that the cause can end when they leave.
-        nodes: How many nodes it rules out, of those that were left when it was checked.
-        blocks: Whether it leaves no node, and so must change. Such causes come first. The hint of any other cause may not suffice.
+        nodes: How many nodes it rules out, of those that the earlier causes leave.
+        blocks: Whether it leaves no node, and so must change. The last cause does. The hint of any other cause may not suffice.
     """
 
     kind: str
@@ -60,7 +60,7 @@ def describe(causes: Iterable[PendingCause], subject: str = "It") -> str:
     sentences = []
     follows_blocking = False
     by_wording = {(each.asks, each.offers, each.blocks): each for each in causes}  # several host ports can share a sentence
-    for cause in by_wording.values():
+    for cause in blocking_first(by_wording.values()):
         if follows_blocking and not cause.blocks:
             subject = "Other nodes are not eligible: It"
         sentences.append(f"{subject} {cause.asks}; {cause.offers}.")
@@ -72,7 +72,7 @@ def describe(causes: Iterable[PendingCause], subject: str = "It") -> str:
 def describe_changes(causes: Iterable[PendingCause]) -> str:
     """Return a sentence of advice for each blocking cause. The nodes of another cause may not take the Pod even if that cause ends."""
     sentences = []
-    for cause in causes:
+    for cause in blocking_first(causes):
         if not cause.blocks:
             continue
         owner = f" in the Pods of {cause.workload}" if cause.workload else ""
@@ -82,12 +82,9 @@ def describe_changes(causes: Iterable[PendingCause]) -> str:
     return " ".join(dict.fromkeys(sentences))
 
 
-def blocking_first(causes: Sequence[PendingCause]) -> list[PendingCause]:
-    """Turn causes in the order of their checks into a diagnosis. It is empty if some node is left."""
-    relevant = up_to_last_blocking(causes)
-    # Making room does not help while another cause lasts.
-    blocking = sorted((each for each in relevant if each.blocks), key=lambda each: each.is_contention)
-    return blocking + [each for each in relevant if not each.blocks]
+def blocking_first(causes: Iterable[PendingCause]) -> list[PendingCause]:
+    """Sort causes for a reader. Contention is last among the blocking ones, since making room does not help while another cause lasts."""
+    return sorted(causes, key=lambda each: (not each.blocks, each.blocks and each.is_contention))
 
 
 def up_to_last_blocking(causes: Sequence[PendingCause]) -> list[PendingCause]:

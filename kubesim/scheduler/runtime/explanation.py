@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import Rejection
-from kubesim.scheduler.pending import RESOURCES, PendingCause, blocking_first, describe, describe_changes
+from kubesim.scheduler.pending import RESOURCES, PendingCause, describe, describe_changes, up_to_last_blocking
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state import PodInfo, is_terminal
 
@@ -51,7 +51,7 @@ class Explanation:
         self.message = "" if len(self._feasible_rows) else self._diagnosis.message(post_filter_message="")
         differing = [plugin for plugin, points in self._scores_by_plugin.items() if (points != points[:1]).any()]
         self._evidence = Evidence(state, self._feasible_rows, differing)
-        self._causes = blocking_first(self._evidence.causes)
+        self._causes = up_to_last_blocking(self._evidence.causes)
 
     # ---- all nodes -----------------------------------------------------------------------------------------------------------
 

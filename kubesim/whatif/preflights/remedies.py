@@ -15,7 +15,7 @@ from kubesim.api.conditions import is_true
 from kubesim.api.meta import name_of
 from kubesim.api.quantity import scaled_value
 from kubesim.observe.waits.claims import BYPASSES_SCHEDULER, NODE_NAME_HINT
-from kubesim.scheduler.pending import HIGHER_PRIORITY
+from kubesim.scheduler.pending import HIGHER_PRIORITY, blocking_first
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif.comparison import NO_CONTROLLER, OLD_POD_STAYS, Readiness
@@ -110,7 +110,7 @@ def for_missing_pods(
     called = re.search(r'failed calling webhook "(.+?)"', readiness.reason)
     if called:
         return for_failing_webhook(webhooks.get(called[1], called[1]))
-    cause = readiness.causes[0] if readiness.causes else None
+    cause = blocking_first(readiness.causes)[0] if readiness.causes else None
     # The nodes that would suit the Pod may have been ruled out earlier, only because an old Pod is on them.
     may_await_old_pod = cause is None or any(each.is_contention for each in readiness.causes)
     if in_rollout and may_await_old_pod and (for_surge := _for_surge(workload, readiness, minimum)):

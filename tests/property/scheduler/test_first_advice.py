@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 
 from kubesim import Cluster
 from kubesim.api.resources import amount_of
+from kubesim.scheduler.pending import blocking_first
 from kubesim.testing import builders
 from tests.scheduler.random_clusters import HOST, REQUIRED, ZONE
 from tests.snapshot.objects import obj
@@ -190,7 +191,8 @@ def test_the_first_advice_mends_a_planted_mistake(mistake, seed):
     scene = Scene(seed, needs_gpu=mistake == "plant_wrong_toleration")
     assert scene.runs()
     planted = getattr(scene, mistake)()
-    _, (first, *others) = scene.pod_and_causes()
+    _, causes = scene.pod_and_causes()
+    first, *others = blocking_first(causes)
     assert (first.field, first.key) == planted
     assert not any(each.blocks for each in others)
     assert ("LimitRange large" in first.asks) == (mistake == "plant_limit_range")
