@@ -26,7 +26,7 @@ from kubesim.api.problems import Problem
 from kubesim.types import Object
 from kubesim.workload.helm_releases import RESOURCES, metadata_text
 from kubesim.workload.manifests import Item, Manifest, pod_specs
-from kubesim.workload.preceding import preceding_items
+from kubesim.workload.preceding import LIMIT_KINDS, preceding_items
 
 HELM_HOOK = "helm.sh/hook"
 # A hook is deleted once it has succeeded if one of these annotations contains the given word.
@@ -126,6 +126,9 @@ def stages_of(manifest: Manifest, peek: Peek, keeps_lone_hooks: bool = True) -> 
     candidates = [item for item in main.items if not _is_installed([item], peek)]
     # One that is recreated has lost its old Pods, and the new ones come first, or the hooks would get their room.
     recreated = [item for item in main.items if _is_recreated_first(item.object, actions[item.source], peek)]
+    # Argo CD syncs a folder as one application, so the quotas in a hook's folder follow that hook.
+    synced_arguments = {item.argument for item in before if not events_of(item.object)}
+    candidates = [item for item in candidates if item.argument not in synced_arguments or item.object["kind"] not in LIMIT_KINDS]
     return Stages(before, main, after, (*preceding_items(manifest, before, candidates), *recreated))
 
 

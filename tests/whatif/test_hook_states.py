@@ -127,6 +127,13 @@ def test_the_files_of_a_folder_of_templates_are_one_release(tmp_path, capsys):
     assert passes_hook("run", [[QUOTA], [FIRST, web(1)]], folder, capsys)
 
 
+def test_the_quota_in_a_folder_of_argo_cd_follows_its_hook(tmp_path):
+    pre_sync = with_metadata(hook_without_requests(), annotations=argo_hook("PreSync")["metadata"]["annotations"])
+    paths = [saved(tmp_path / "compute-quota.json", QUOTA), saved(tmp_path / "release.json", pre_sync, web(1))]
+    assert not whatif.capacity(installed(1), tmp_path, limit=4).harmful
+    assert whatif.capacity(installed(1), *paths, limit=4).harmful
+
+
 def test_explain_finds_a_hook_of_a_deletion(tmp_path, capsys):
     result = run(tmp_path, capsys, web(1), argo_hook("PostDelete"), command=("explain", "migrate"))
     assert result["pod"].startswith("default/migrate-")
