@@ -31,7 +31,6 @@ from hypothesis.stateful import RuleBasedStateMachine, rule
 
 from kubesim._core.kernel.long_call import CREATION, LongCall
 from kubesim.testing.console import console
-from kubesim.testing.health import HealthWarning
 from kubesim.testing.ignored_results import ignored_result
 from kubesim.testing.known_steps import CatchingUpProxy, KnownSteps, PassedHistories
 from kubesim.testing.machine_record import MachineRecord
@@ -70,7 +69,7 @@ def report_step(description: str) -> None:
 def call_hook(method: Callable[[], object]) -> None:
     """Call the user's ``setup`` or ``check_converged``, and warn of a result that was meant to have an effect."""
     if message := ignored_result(getattr(method, "__name__", "a method"), method()):
-        warnings.warn(message, HealthWarning, stacklevel=1)
+        warnings.warn(message, InconclusiveWarning, stacklevel=1)
 
 
 def _checkpoint(self: "HealingMachine") -> None:

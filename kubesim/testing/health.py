@@ -34,7 +34,7 @@ _ROUTINE = re.compile(r"the object has been modified|leaderelection")
 
 
 class HealthWarning(UserWarning):
-    """The code under a state machine has failed, logged an error, had a write refused, or done nothing that a fault could hit.
+    """A controller under a ``ClusterMachine`` has failed, logged an error, had a write refused, or done nothing.
 
     The test may then pass without testing anything. With the warning filter ``error``, the example fails and is shrunk.
     """

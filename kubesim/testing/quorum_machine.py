@@ -20,8 +20,8 @@ from kubesim.quorum.recovery import default_settle_time, recover
 from kubesim.quorum.traffic import WRITE_VERBS, Message
 from kubesim.testing.generate.quorum_faults import KINDS, message_faults, process_faults, quorum_faults
 from kubesim.testing.healing_machine import HealingMachine, call_hook, report_step, seeds
-from kubesim.testing.health import HealthWarning
 from kubesim.testing.quorum_health import EMPTY_RECORDER, QuorumHealth
+from kubesim.testing.search.report import InconclusiveWarning
 from kubesim.types import Object
 
 __tracebackhide__ = True  # pytest would print the source of each of our frames before the user's
@@ -38,8 +38,8 @@ class QuorumMachine(HealingMachine, is_built_in=True):
 
     The inherited rules let time pass, and inject faults into the members, the network and the spawned functions, and aim faults at the
     functions' requests. An example fails when a function raises or an invariant does not hold. Every example ends with ``heal``,
-    ``quorum.check`` and ``check_converged``. A ``HealthWarning`` says if the functions log errors without a fault, or if no example has
-    a request that a fault could hit.
+    ``quorum.check`` and ``check_converged``. An ``InconclusiveWarning`` says if the functions log errors without a fault, or if no example
+    has a request that a fault could hit.
 
     Attributes:
         members: The number of etcd members.
@@ -210,7 +210,7 @@ class QuorumMachine(HealingMachine, is_built_in=True):
             self.quorum.check()
         self._kubesim.check_converged()
         for message in (*self.__logged_errors(), *self.__empty_checks()):
-            warnings.warn(message, HealthWarning, stacklevel=1)
+            warnings.warn(message, InconclusiveWarning, stacklevel=1)
 
     def __logged_errors(self) -> list[str]:
         return [*self.__health_check.logged_errors.values()] if self.__health_check else []

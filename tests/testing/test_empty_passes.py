@@ -166,7 +166,7 @@ def test_a_final_check_that_returns_false(base):
         def check_converged(self):
             return False
 
-    with pytest.warns(HealthWarning, match="check_converged returns False"):
+    with pytest.warns(InconclusiveWarning, match="check_converged returns False"):
         Returning().teardown()
 
 
@@ -213,7 +213,7 @@ def test_a_quorum_machine_without_work_under_faults(start, text):
         def check_converged(self):
             self.quorum.client().get("key")
 
-    with warns(HealthWarning, text):
+    with warns(InconclusiveWarning, text):
         run_state_machine_as_test(Writers, settings=FEW)
 
 
@@ -224,7 +224,7 @@ def test_the_requests_of_a_rule_are_work(recwarn):
             write(self.quorum, 0)
 
     run_state_machine_as_test(Direct, settings=FEW)
-    assert not [each for each in recwarn if each.category is HealthWarning]
+    assert not [each for each in recwarn if each.category in (HealthWarning, InconclusiveWarning)]
 
 
 @pytest.mark.parametrize(
