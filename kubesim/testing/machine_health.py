@@ -23,8 +23,7 @@ from kubesim.testing.exploration.frameworks import without_bookkeeping
 from kubesim.testing.health import ControllerHealth
 from kubesim.types import Object
 
-# ``error_summary`` puts the exception of a traceback in parentheses. A message that only quotes an exception has no traceback.
-_CRASH = re.compile(r" \((?:Key|Type|Attribute|Index|Name|UnboundLocal|ZeroDivision)Error[:)]")
+_CRASH = re.compile(r"\b(?:Key|Type|Attribute|Index|Name|UnboundLocal|ZeroDivision)Error\b")
 # The errors that an injected fault can cause.
 _API_ERROR = re.compile(r"Api\w*(?:Error|Exception)|ServerError|Timeout|Connect|Disconnect|\b(?:409|410|429|50\d)\b", re.IGNORECASE)
 # The errors that a deletion can cause while a controller is at work.
@@ -123,7 +122,8 @@ class MachineHealth(ControllerHealth):
     def _is_excused(self, handler: str, subject: str, message: str) -> bool:
         """Whether a fault or a deletion explains the last failure of a kopf handler."""
         error = self.handler_error(handler, subject) or message
-        if is_crash(error):
+        is_deliberate = "failed temporarily" in error  # kopf's words for a ``TemporaryError``, whose message may quote an exception
+        if is_crash(error) and not is_deliberate:
             return False
         # A deletion ends the retries before one of them can succeed.
         if subject in self.changes.deleted_keys:
@@ -132,5 +132,5 @@ class MachineHealth(ControllerHealth):
 
 
 def is_crash(error: str) -> bool:
-    """Whether the traceback of a summarised error ends in an exception that code does not raise on purpose."""
+    """Whether the text of an error names an exception that code does not raise on purpose."""
     return _CRASH.search(error) is not None

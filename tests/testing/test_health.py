@@ -120,6 +120,28 @@ def test_the_machine_warns_of_trouble(trouble):
         machine.teardown()
 
 
+@kit.for_site
+def read_missing_field(client, site):
+    return site["spec"]["missing"]
+
+
+@kit.for_site
+def log_missing_field(client, site):
+    logging.getLogger("sites").error("cannot deploy: %r", KeyError("missing"))
+
+
+@pytest.mark.parametrize("reconcile", [read_missing_field, log_missing_field])
+def test_no_fault_or_deletion_excuses_a_crash_without_a_traceback(reconcile):
+    machine = machine_with(lambda cluster: cluster.add_controller("Site", reconcile))()
+    machine.lose_quorum(seconds=1, seed=0)
+    machine.pass_time("30s")
+    machine.apply("Tea")
+    machine.pass_time("30s")
+    machine.delete()
+    with pytest.warns(HealthWarning, match="KeyError"):
+        machine.teardown()
+
+
 @pytest.mark.parametrize("trouble", TROUBLES)
 def test_explore_names_the_same_trouble(trouble):
     install, text = TROUBLES[trouble]
