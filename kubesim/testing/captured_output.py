@@ -1,18 +1,19 @@
 """Shortens what pytest prints under "Captured log call", "Captured stdout call" and "Captured stderr call" for a failed test.
 
 A property test runs an operator hundreds of times, and only its final example explains the failure. This changes nothing but the text of
-pytest's report, so ``caplog``, ``capsys`` and the user's own log handlers get everything.
+pytest's report, so ``caplog``, ``capsys`` and the user's own log handlers get everything. ``plugin.py`` registers this module's hooks.
 """
 
 import io
 import logging
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
 
+from kubesim.testing.console import console
 from kubesim.testing.logs import folded, short_lines, without_middle
 
 LINES_MAX = 30  # of each section
@@ -84,3 +85,31 @@ class CapturedOutput:
         # The position in any other stream counts bytes.
         data = text.encode(errors="replace")
         return (data[:start] + data[end:]).decode(errors="replace")
+
+
+_OUTPUT = pytest.StashKey[CapturedOutput]()
+
+
+@pytest.hookimpl(hookwrapper=True, trylast=True)  # the innermost wrapper, so that capturing has begun
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Note where the output of each example begins."""
+    item.stash[_OUTPUT] = CapturedOutput(item)
+    previous = console.start_over
+    console.start_over = item.stash[_OUTPUT].start_over
+    with item.stash[_OUTPUT].watching_log():
+        yield
+    console.start_over = previous
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+    """Shorten the captured output of a failed test."""
+    outcome = yield
+    output = item.stash.get(_OUTPUT, None)
+    if output is None or outcome.excinfo:
+        return
+    report = outcome.get_result()
+    if report.when == "teardown":
+        del item.stash[_OUTPUT]  # it refers to the whole log
+    elif report.failed:
+        report.sections = [(title, output.shortened(title, text)) for title, text in report.sections]

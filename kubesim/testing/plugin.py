@@ -4,7 +4,7 @@ pytest imports this module at every start, so the simulation is imported only wh
 small modules.
 """
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from functools import partial, wraps
 from pathlib import Path
@@ -15,10 +15,8 @@ import pytest
 if TYPE_CHECKING:
     from kubesim.quorum import Quorum
     from kubesim.server.embedded import Embedded
-    from kubesim.testing.captured_output import CapturedOutput
 
 FULL_OUTPUT = "kubesim_full_output"
-_OUTPUT: "pytest.StashKey[CapturedOutput]" = pytest.StashKey()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -27,7 +25,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the markers, and keep the real standard error, which pytest does not capture at this moment."""
+    """Register the markers and the hooks for output. Keep the real standard error, which pytest does not capture at this moment."""
+    if not config.getini(FULL_OUTPUT):
+        # The hooks must import nothing when they run, since a test's fixtures may have changed how imports work.
+        from kubesim.testing import captured_output
+
+        if not config.pluginmanager.is_registered(captured_output):  # a conftest.py that imports this hook makes it run twice
+            config.pluginmanager.register(captured_output)
     if config.getoption("capture", "no") != "no":
         from kubesim.drive.stderr import duplicate_stderr
         from kubesim.testing.console import console
@@ -39,34 +43,6 @@ def pytest_configure(config: pytest.Config) -> None:
             console.uncaptured = stream
     config.addinivalue_line("markers", "kubesim(nodes, seed, time, **flags): configure the cluster of the `kubesim` fixture")
     config.addinivalue_line("markers", "kubesim_etcd(members, seed, time, **options): configure the quorum of the `kubesim_etcd` fixture")
-
-
-@pytest.hookimpl(hookwrapper=True, trylast=True)  # the innermost wrapper, so that capturing has begun
-def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
-    """Note where the output of each example begins."""
-    from kubesim.testing.captured_output import CapturedOutput
-    from kubesim.testing.console import console
-
-    item.stash[_OUTPUT] = CapturedOutput(item)
-    previous = console.start_over
-    console.start_over = item.stash[_OUTPUT].start_over
-    with item.stash[_OUTPUT].watching_log():
-        yield
-    console.start_over = previous
-
-
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
-    """Shorten the captured output of a failed test."""
-    outcome = yield
-    output = item.stash.get(_OUTPUT, None)
-    if output is None or outcome.excinfo:
-        return
-    report = outcome.get_result()
-    if report.when == "teardown":
-        del item.stash[_OUTPUT]  # it refers to the whole log
-    elif report.failed and not item.config.getini(FULL_OUTPUT):
-        report.sections = [(title, output.shortened(title, text)) for title, text in report.sections]
 
 
 @pytest.fixture(scope="session")

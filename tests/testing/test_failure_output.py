@@ -114,3 +114,27 @@ def test_an_unusable_standard_error_fails_nothing(monkeypatch):
         monkeypatch.setattr(sys, "stderr", stream)
         console.say("run 1 of 2")
         assert not console.is_terminal
+
+
+WITHOUT_KUBESIM = """
+import sys
+import pytest
+
+@pytest.fixture
+def uninstalled(monkeypatch):
+    for name in [each for each in sys.modules if each.startswith("kubesim")]:
+        monkeypatch.setitem(sys.modules, name, None)
+
+def test_fallback(uninstalled):
+    with pytest.raises(ImportError):
+        import kubesim
+"""
+
+
+@pytest.mark.slow
+def test_a_fixture_may_block_the_import_of_kubesim(tmp_path, monkeypatch):
+    (tmp_path / "test_optional.py").write_text(WITHOUT_KUBESIM, encoding="utf-8")
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    command = [sys.executable, "-m", "pytest", "-p", "kubesim.testing.plugin"]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, encoding="utf-8", check=False)
+    assert result.returncode == 0, result.stdout
