@@ -1,12 +1,15 @@
 """Each public strategy keeps the variety of its draws. If that shrank, users' properties would test less, and still pass."""
 
+import sys
 from collections import defaultdict
 
 import pytest
+from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from kubesim.quorum import Quorum
 from kubesim.testing import strategies
+from kubesim.testing.generate.variations import variations
 from tests.testing.controllers import kit
 from tests.testing.test_useful_draws import SITES, WORK, busy_cluster, draws, with_writer
 
@@ -110,3 +113,26 @@ def test_a_number_without_bounds_varies_near_the_example(schema, example):
     numbers = set(drawn_fields(schema, example))
     assert len(numbers) >= 15
     assert 0 <= min(numbers) <= max(numbers) <= example + 150
+
+
+def test_a_number_may_have_the_bounds_of_a_float():
+    schema = {"type": "number", "minimum": -sys.float_info.max, "maximum": sys.float_info.max, "multipleOf": 0.5}
+    assert len(set(drawn_fields(schema, 1))) > 1
+
+
+def test_a_ranged_field_does_not_crowd_out_the_other_changes():
+    flags = dict.fromkeys("abcdefgh", True)
+    properties = {name: {"type": "boolean"} for name in flags} | {"count": COUNT}
+    schema = {"type": "object", "properties": properties, "required": list(properties)}
+    example = {"metadata": {}, "spec": flags | {"count": 2}}
+    changed = variations(st.just(example), {"properties": {"spec": schema}}, example, (), bool)
+    # One value from each of many runs, since the values of one run are near copies.
+    specs = [draws_with_seed(changed, number)[-1]["spec"] for number in range(100)]
+    assert sum(False in spec.values() for spec in specs) >= 62
+
+
+def draws_with_seed(strategy, number):
+    values = []
+    options = settings(max_examples=2, phases=[Phase.generate], database=None, deadline=None, suppress_health_check=list(HealthCheck))
+    seed(number)(options(given(strategy)(lambda value: values.extend([value]))))()
+    return values

@@ -16,6 +16,7 @@ from kubesim.types import Object
 DISTANCE_MAX = 50  # how far a number moves in one change, in a direction in which its schema has no bound
 ITEMS_EXTRA_MAX = 3  # the most items that a list gains in one change, unless its schema has a maximum
 ITEMS_MAX = 100  # a larger ``maxItems`` usually only bounds the cost of a CEL rule
+FACTOR_MAX = 2**63  # of a multiple; the greatest float, divided by a ``multipleOf`` below 1, is infinite
 
 
 class RangedField(NamedTuple):
@@ -74,8 +75,8 @@ def _scalars(schema: Object, present: Any) -> st.SearchStrategy[Any]:
     if schema.get("type") == "number" and "multipleOf" not in schema:
         return st.floats(float(low), float(high))
     step = schema.get("multipleOf", 1)
-    factor_min = math.ceil(low / step)
-    factor_max = max(factor_min, math.floor(high / step))
+    factor_min = math.ceil(max(low / step, -FACTOR_MAX))
+    factor_max = max(factor_min, math.floor(min(high / step, FACTOR_MAX)))
     return st.integers(factor_min, factor_max).map(lambda factor: factor * step)
 
 

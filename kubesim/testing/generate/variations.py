@@ -17,7 +17,8 @@ from kubesim.testing.generate.objects import Objects
 from kubesim.testing.generate.ranges import ranged_fields, redraw
 from kubesim.types import Object
 
-CHANGE_COUNTS = st.sampled_from((0, 1, 1, 1, 2, 2, 3))  # a repeated value is drawn more often
+CHANGES_MAX = 3
+CHANGE_COUNTS = st.sampled_from((0, 1, 1, 1, 2, 2, CHANGES_MAX))  # a repeated value is drawn more often
 
 
 @st.composite
@@ -35,10 +36,8 @@ def variations(
         is_accepted: Tells whether a changed object is valid.
     """
     obj = draw(objects)
-    for _ in range(draw(CHANGE_COUNTS)):
-        if any(ranged_fields(schema, obj)) and draw(st.booleans()):
-            obj = _with_redrawn_field(draw, schema, obj, (), is_accepted)
-            continue
+    change_count = draw(CHANGE_COUNTS)
+    for _ in range(change_count):
         # ``Drawing`` takes the names of existing objects by kind, for fields such as ``secretName``. None are known here.
         changes = [each for each in Drawing({}).changes(schema, obj, peers) if _has_type(schema, each.path)]
         # A large schema has hundreds of fields that the example lacks. They must not crowd out those that it has.
@@ -53,6 +52,9 @@ def variations(
             obj = next(filter(is_accepted, change.values), obj)
             if adds_field:
                 obj = _with_redrawn_field(draw, schema, obj, change.path, is_accepted)
+    # The ranges get only the changes that are left, so that strings, flags and omissions stay as frequent as without them.
+    for _ in range(draw(st.integers(0, CHANGES_MAX - change_count))):
+        obj = _with_redrawn_field(draw, schema, obj, (), is_accepted)
     # An operator may handle only the objects that have some label or annotation.
     marks = {key: example["metadata"][key] for key in ("labels", "annotations") if example["metadata"].get(key)}
     return copy({**obj, "metadata": obj["metadata"] | marks})
