@@ -207,6 +207,24 @@ def test_a_request_that_copies_a_former_limit_may_not_stay():
     assert "requests.cpu" in str(violation(story(reconcile, site(large=False)), edits="spec.large", nodes=1))
 
 
+@pytest.mark.parametrize("sets_types", [True, False])
+def test_policy_types_that_leave_new_egress_rules_without_effect_may_not_stay(sets_types):
+    @for_site
+    def reconcile(client, owner):
+        is_closed = owner["spec"].get("closed")
+        spec = {"podSelector": {}, "egress": [{"ports": [{"port": 53}]}] if is_closed else None}
+        if sets_types:
+            spec["policyTypes"] = ["Ingress", "Egress"] if is_closed else ["Ingress"]
+        ensure(client, make("NetworkPolicy", "web", owner, "networking.k8s.io/v1", spec=spec))
+        client.patch("NetworkPolicy", "web", {"spec": spec}, patch_type="merge")
+
+    scenario = story(reconcile, site(closed=False))
+    if sets_types:
+        assert explore(scenario, edits="spec.closed", nodes=1).edits["compared"]
+    else:
+        assert violation(scenario, edits="spec.closed", nodes=1).name == "edit/NetworkPolicy/spec.policyTypes"
+
+
 def test_a_default_may_stay_under_faults():
     coverage = explore(story(deployer(sets_policy=False), site(latest=True), site(latest=False)), faults="pause", budget=0)
     assert coverage.passed == coverage.runs
