@@ -40,6 +40,12 @@ FAILURES = {"hot-loop": spin, "invariant": leak_secret, "failing": fail}
 CHECKS = {"invariants": [has_no_secret], "max_writes": 20, "nodes": 1}
 
 
+def definition_with(kind, **fields):
+    definition = kit.definition(kind)
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"] = {"spec": {"type": "object", "properties": fields}}
+    return definition
+
+
 def one_line(report):
     return " ".join(str(report).split())
 
@@ -147,6 +153,30 @@ def test_a_value_from_a_patch_without_the_name_of_its_entry_is_no_default():
             client.patch("Service", "web", {"spec": {"ports": [{"port": 80, "appProtocol": "https"}]}}, patch_type="strategic")
 
     assert violation(story(reconcile, site(tls=True)), edits="spec.tls", nodes=1).name == "edit/Service/spec.ports"
+
+
+def test_a_value_from_a_json_patch_with_an_escaped_key_is_no_default():
+    @for_site
+    def reconcile(client, owner):
+        ensure(client, make("Service", "web", owner, spec={"selector": {"app": "web"}, "ports": [{"port": 80}]}))
+        if owner["spec"].get("canary"):
+            patch = [{"op": "add", "path": "/spec/selector/app.kubernetes.io~1version", "value": "canary"}]
+            client.patch("Service", "web", patch, patch_type="json")
+
+    assert violation(story(reconcile, site(canary=True)), edits="spec.canary", nodes=1).name == "edit/Service/spec.selector"
+
+
+def test_a_default_in_an_object_that_the_operator_has_not_removed_may_not_stay():
+    backup = {"type": "object", "properties": {"schedule": {"type": "string", "default": "@daily"}}}
+    databases = definition_with("Database", backup=backup)
+
+    @for_site
+    def reconcile(client, owner):
+        ensure(client, make("Database", "db", owner, "example.com/v1", spec={}))
+        if owner["spec"].get("backup"):
+            client.patch("Database", "db", {"spec": {"backup": {}}}, patch_type="merge")
+
+    assert violation(story(reconcile, databases, site(backup=True)), edits="spec.backup", nodes=1).name == "edit/Database/spec.backup"
 
 
 def deployer(sets_policy):

@@ -4,6 +4,7 @@ For example, a container that is created with the tag ``latest`` gets ``imagePul
 the tag, although a new container would get ``IfNotPresent``. The controller has chosen neither value.
 
 A default that copies another field is not excused. A ``targetPort`` that stays after ``port`` has changed sends traffic to the old port.
+Nor is a default in a custom resource. Those are constants, so one differs only if the controller has left the object around it in place.
 """
 
 import re
@@ -11,7 +12,7 @@ from collections.abc import Sequence
 
 from kubesim.api import meta
 from kubesim.testing.exploration.fields import flatten
-from kubesim.testing.exploration.state import State
+from kubesim.testing.exploration.state import CRD_RESOURCE, State
 from kubesim.testing.exploration.trace import Trace, Write
 from kubesim.testing.search.difference import Difference
 from kubesim.types import Object
@@ -24,7 +25,12 @@ _COPIED_FIELD = re.compile(r"\.(?:targetPort|hostPort)$|\.resources\.(?:requests
 
 def without_kept_defaults(differences: Sequence[Difference], expected: State, found: State) -> list[Difference]:
     """Leave out the objects that differ only in defaults. Any other keeps all its fields, since a finding is named after them."""
-    return [each for each in differences if not _has_only_defaults(each, expected.trace, found.trace)]
+    return [each for each in differences if _is_custom(each, found) or not _has_only_defaults(each, expected.trace, found.trace)]
+
+
+def _is_custom(difference: Difference, state: State) -> bool:
+    custom_groups = {each["spec"]["group"] for each in state.objects[CRD_RESOURCE]}
+    return any(obj["apiVersion"].rpartition("/")[0] in custom_groups for obj in difference.found)
 
 
 def _has_only_defaults(difference: Difference, expected_trace: Trace, found_trace: Trace) -> bool:
@@ -59,7 +65,8 @@ def _may_set(write: Write, path: str) -> bool:
     if write.request.subresource or not isinstance(body, dict | list):
         return True
     if isinstance(body, list):  # a JSON patch, whose paths have another form
-        return _INDEX.sub("", path).rpartition(".")[2] in str(body)
+        unescaped_body = str(body).replace("~1", "/")
+        return _INDEX.sub("", path).rpartition(".")[2] in unescaped_body
     return any(_may_refer_to(sent_path, path) for sent_path, _ in flatten(body))
 
 
