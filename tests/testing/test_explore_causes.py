@@ -2,6 +2,7 @@
 
 import json
 import re
+import secrets
 
 import kopf
 import pytest
@@ -276,6 +277,61 @@ def test_a_kopf_timer_has_an_hour_to_apply_an_edit():
     assert coverage.passed == 1
     assert not coverage.warnings
     assert "cost:" not in str(coverage)
+
+
+SIZE_EDIT = "v1:0+edit,Site/blog,,spec.size,1"
+
+
+def with_late_timer(handler, timer):
+    """A scenario whose timer is too slow for convergence to wait for it. Only an extra hour sees it."""
+
+    def handlers():
+        kopf.on.create("sites")(handler)
+        kopf.on.update("sites")(handler)
+        kopf.timer("sites", interval=1800, initial_delay=1800)(timer)
+
+    return kit.kopf_story(handlers, site(size=1))
+
+
+def create_page_once(body, spec, reason, **_):
+    if reason == "create":
+        kubernetes.CoreV1Api().create_namespaced_config_map("default", make("ConfigMap", "page", body, data={"spec": str(spec)}))
+
+
+def test_an_ignored_edit_is_a_finding_although_the_child_expires_within_the_hour():
+    def expire(name, **_):
+        kubernetes.CustomObjectsApi().delete_namespaced_custom_object("example.com", "v1", "default", "sites", name)
+
+    assert violation(with_late_timer(create_page_once, expire), replay=SIZE_EDIT, nodes=1).name == "edit/ConfigMap/data"
+
+
+def test_an_accepted_edit_stays_accepted_although_an_unrelated_timer_waits():
+    def upload(**_):
+        raise kopf.TemporaryError("there is no backup yet", delay=300)
+
+    coverage = explore(with_late_timer(create_page_once, upload), replay=SIZE_EDIT, accept="edit/ConfigMap/data", nodes=1)
+    assert coverage.accepted == {"edit/ConfigMap/data": 1}
+    assert "failing/Site/blog/spec.size" in coverage.warnings
+
+
+def test_a_random_value_does_not_bring_the_work_of_a_late_timer_into_an_edit():
+    def sync(body, spec, **_):
+        api = kubernetes.CoreV1Api()
+        password = secrets.token_hex(8)
+        if not api.list_namespaced_config_map("default", label_selector="site").items:
+            api.create_namespaced_config_map("default", make("ConfigMap", "page", body))
+        has_secret = api.list_namespaced_secret("default").items
+        if spec["size"] != 1 and not has_secret:
+            api.create_namespaced_secret("default", make("Secret", "key", body, stringData={"password": password}))
+        elif spec["size"] == 1 and has_secret:
+            api.delete_namespaced_secret("key", "default")
+
+    def keep_snapshot(**_):
+        kubernetes.CoreV1Api().create_namespaced_config_map("default", make("ConfigMap", "snapshot-"))
+
+    coverage = explore(with_late_timer(sync, keep_snapshot), replay=SIZE_EDIT, nodes=1)
+    assert coverage.passed == 1
+    assert not coverage.warnings
 
 
 @pytest.mark.parametrize("progress", [None, False])

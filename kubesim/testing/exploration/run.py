@@ -79,6 +79,7 @@ class Setup:
     accepts_idle: bool = False  # if True, an operator may act only outside the cluster
     edits: Sequence[str] = ()  # in a search of edits, the patterns of their fields
     skips_last_wait: bool = False  # if True, the scenario ends when its last allowed step begins; the cluster converges instead
+    awaits_timers: bool = False  # if True, controllers that are not level-triggered get an hour to apply an edit too
     substitute: Callable[[Item], Item | None] = lambda item: item  # returns what to apply in place of an object of the scenario
     # Shared by the runs of a search: the findings to which the retries of kopf's handlers have led, by ``Run._retry_key``.
     endless_retries: dict[Hashable, Finding] = field(default_factory=dict)

@@ -18,14 +18,14 @@ the clock) and so may differ between runs.
 """
 
 import re
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial
 
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
 from kubesim.controllers.owned_pods import is_ready
-from kubesim.hosting.contract import OperatorError
+from kubesim.hosting.contract import Capability, OperatorError
 from kubesim.hosting.failures import failed_assertion
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import MINUTE
@@ -51,6 +51,7 @@ from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.health import EXPANSION_HINT
+from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.plan import DELETION
 from kubesim.testing.search.report import Finding, ReportData
 from kubesim.types import Object
@@ -81,20 +82,31 @@ class EditComparison:
         """
         self._failures = []
         try:
-            result = self._delete(edit) if edit.is_deletion else self._compare(edit, is_thorough)
+            result = self._delete(edit) if edit.is_deletion else self._compare_with_second_chance(edit, is_thorough)
         except _FailedAssertion as failure:
             [run] = failure.args
             return EditResult(COMPARED, edit, run.report_data(), finding=run.finding)
         reported = [*result.findings, *filter(None, [result.crash])]
         return result._replace(side_failures=not_among(reported, self._failures))
 
-    def _compare(self, edit: Edit, is_thorough: bool) -> EditResult:
+    def _compare_with_second_chance(self, edit: Edit, is_thorough: bool) -> EditResult:
+        """Compare an edit. If it leaves wrong objects, see whether a timer or a daemon applies it within an hour.
+
+        That hour has runs of its own, since the timers also do other work in it, for which a new cluster has had no time.
+        """
+        result = self._compare(edit, is_thorough, awaits_timers=False)
+        if not _has_wrong_objects(result) or _may_resync(self._new_cluster(edit.sample, edit.before).reference):
+            return result
+        late_result = self._compare(edit, is_thorough, awaits_timers=True)
+        return result if _has_wrong_objects(late_result) else late_result
+
+    def _compare(self, edit: Edit, is_thorough: bool, awaits_timers: bool) -> EditResult:
         """Make the runs that the module's docstring lists. Skip the edit if either body does not work even in a new cluster."""
         before = self._new_cluster(edit.sample, edit.before)
         absent = self._new_cluster(edit.sample, None)
         if before.problem:
             return EditResult(SKIPPED, edit, reason=before.problem)
-        run = self._start(edit.sample, edit.after)
+        run = self._start(edit.sample, edit.after, awaits_timers)
         with run.cluster:
             after = _play(run)
             self._note_failures(run, edit, f"for a new {edit.sample.name} {_describe_new_body(edit)}, which the schema allows")
@@ -113,7 +125,7 @@ class EditComparison:
         if second_results and all(each.is_exact for each in second_results):
             results = second_results
         else:
-            results = self._try_in_fresh_cluster(edit, clusters, is_thorough)
+            results = self._try_in_fresh_cluster(edit, clusters, is_thorough, awaits_timers)
             if second_results and is_on_time and all(each.is_exact for each in results):
                 self._note_second_edit(second_results, clusters)
         if way_back:
@@ -131,9 +143,9 @@ class EditComparison:
             summary = f"only if the reverse edit comes first: {result.finding.summary}"
             self._failures.append((result.finding._replace(summary=summary, trait=summary), result.report))
 
-    def _try_in_fresh_cluster(self, edit: Edit, clusters: NewClusters, is_thorough: bool) -> list[EditResult]:
+    def _try_in_fresh_cluster(self, edit: Edit, clusters: NewClusters, is_thorough: bool, awaits_timers: bool) -> list[EditResult]:
         """Make the edit in a cluster without earlier edits, so that a finding can be repeated in two steps: create A, edit to B."""
-        run = self._start(edit.sample, edit.before)
+        run = self._start(edit.sample, edit.before, awaits_timers)
         with run.cluster:
             _play(run)
             results = _try_edit_and_deletion(run, edit, clusters) if is_thorough else [_try_edit(run, edit, clusters.after, clusters)]
@@ -161,9 +173,18 @@ class EditComparison:
             self._new_clusters[key].reference.prepare()  # may make a further run, so it must follow the closing of this one
         return self._new_clusters[key]
 
-    def _start(self, sample: Input, body: Object | None) -> Run:
+    def _start(self, sample: Input, body: Object | None, awaits_timers: bool = False) -> Run:
         """Return a run, not yet played, in which the scenario applies the sample with this body, or leaves it out if ``body`` is None."""
-        return Run(replace(self._setup, substitute=partial(_substitute, sample, body)))
+        return Run(replace(self._setup, substitute=partial(_substitute, sample, body), awaits_timers=awaits_timers))
+
+
+def _has_wrong_objects(result: EditResult) -> bool:
+    return any(each.oracle == "edit" for each in result.findings)
+
+
+def _may_resync(reference: Reference) -> bool:
+    """Whether a controller is level-triggered: it acts on the current state, so a periodic resync may make it apply an edit."""
+    return any(Capability.LEVEL_TRIGGERED in each.capabilities for each in reference.controllers.values())
 
 
 def _substitute(sample: Input, body: Object | None, item: Item) -> Item | None:
@@ -315,17 +336,29 @@ def _compared(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
     expected = goal.reference.state
     state = run.state()
     differences = without_copies(reference.differences_between(expected, state)) if expected.differences(state) else []
-    # A periodic resync, a timer or a daemon may still apply the edit.
-    if without_kept_defaults(significant(differences, edit.sample.display_name), expected, state):
+    wrong = without_kept_defaults(significant(differences, edit.sample.display_name), expected, state)
+    may_resync = _may_resync(reference)
+    if wrong and (may_resync or run.setup.awaits_timers):
+        earlier_write_count = len(run.trace.controller_writes)
         failure = _failure_in(run, run.run_extra_hour)
-        if failure and failure.oracle != "convergence":  # periodic work may keep a correct operator busy
+        # Without a late update, a failure has nothing to do with the edit, and a wrong object can only have expired.
+        has_late_update = _has_written(run, reference, wrong, earlier_write_count)
+        if has_late_update and failure and failure.oracle != "convergence":  # periodic work may keep a correct operator busy
             return _failed(run, edit, failure, goal, clusters)
-        differences = shared(differences, reference.differences_between(expected, run.state()))  # those that remain after the hour
+        if has_late_update or may_resync:
+            differences = shared(differences, reference.differences_between(expected, run.state()))  # those that remain after the hour
     # An operator's last error is in ``last_trouble``. A reconcile function has no log, so its last exception is shown.
     last_error = "" if any(each.log for each in run.controllers) else run.cluster.supervisor.errors()
     report = ReportData([], last_error, {}, 0, last_trouble=run.health.last_trouble())
     swallowed_errors = [*run.health.swallowed_errors(), *run.health.dropped_events.values()]
     return EditResult(COMPARED, edit, report, differences=differences, states=(expected, state), swallowed_errors=swallowed_errors)
+
+
+def _has_written(run: Run, reference: Reference, differences: Sequence[Difference], earlier_write_count: int) -> bool:
+    """Whether the controllers have written an object of the ``differences``, after their first ``earlier_write_count`` writes."""
+    state = reference.with_name_patterns(run.state())
+    written = {state.normalize(trace.display_name(each.obj)) for each in run.trace.controller_writes[earlier_write_count:]}
+    return any(each.name in written for each in differences)
 
 
 def _try_edit_and_deletion(run: Run, edit: Edit, clusters: NewClusters) -> list[EditResult]:
