@@ -103,6 +103,25 @@ def test_a_report_has_the_error_that_began_the_retries():
     assert len(str(found).splitlines()) < 50
 
 
+@pytest.mark.parametrize("is_due_to_omission", [True, False])
+def test_an_early_crash_is_a_finding_only_if_the_omitted_field_causes_it(is_due_to_omission):
+    @for_site
+    def reconcile(client, owner):
+        is_first_attempt = not client.get("ConfigMap", "page")
+        write_page(client, owner)
+        has_size = "size" in owner["spec"]
+        if is_first_attempt and not (is_due_to_omission and has_size):
+            raise KeyError("size" if is_due_to_omission else "readyReplicas")
+        if not has_size:
+            raise ValueError("spec.size is required")
+
+    scenario = story(reconcile, definition_with("Site", size={"type": "integer"}), site(size=1))
+    if is_due_to_omission:
+        assert "KeyError: 'size'" in violation(scenario, edits="spec.size", nodes=1).summary
+    else:
+        assert explore(scenario, edits="spec.size", nodes=1).edits["skipped"] == 1
+
+
 @pytest.mark.parametrize(
     ("namespace", "reference", "reason"),
     [
