@@ -248,7 +248,8 @@ def test_a_search_of_a_quorum_whose_checks_cannot_fail(ending, key, text):
     assert len(coverage.warnings) == bool(text)
 
 
-def test_the_verdict_of_a_quorum_has_logged_errors_ended_threads_silent_programs_and_late_invariants():
+@pytest.mark.parametrize("invariant", [lambda keys: b"late" not in keys, lambda keys: b"late" not in keys or pytest.fail("too late")])
+def test_the_verdict_of_a_quorum_has_logged_errors_ended_threads_silent_programs_and_late_invariants(invariant):
     def work(quorum):
         threading.Thread(target=lambda: quorum.client().put("first", "1")).start()
         complain_and_write(quorum)
@@ -261,7 +262,7 @@ def test_the_verdict_of_a_quorum_has_logged_errors_ended_threads_silent_programs
         quorum.spawn(time.sleep, 1)
         quorum.run_for("3s")
 
-    coverage = explore_quorum(scenario, [lambda keys: b"late" not in keys], faults="lost-answer:put:first", max_runs=1, budget=0)
+    coverage = explore_quorum(scenario, [invariant], faults="lost-answer:put:first", max_runs=1, budget=0)
     assert "no licence" in coverage.warnings["logged-error/work"]
     assert "long after the scenario" in coverage.warnings["invariant/<lambda>"]
     assert coverage.unchecked.keys() == {"ended-thread/work", "silent"}

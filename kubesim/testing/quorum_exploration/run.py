@@ -324,7 +324,9 @@ class Run:
                     result = invariant(dict(keys)) if self.plan else self._call_watching_lookups(invariant, keys)
                     if result is False:
                         return invariant_finding(invariants, index, f"{{}} is false at revision {revision}: {keys!r:.300}")
-                except Exception as error:
+                except BaseException as error:  # ``pytest.fail`` raises no Exception
+                    if not is_failure(error):
+                        raise
                     return invariant_finding(invariants, index, f"{{}} raises at revision {revision}: {error!r}", error)
                 self.warnings += result_warnings("invariant", result)
         return None
