@@ -4,6 +4,7 @@ The invariants:
 
 1. No write on the way breaks a rule of docs/reference/rules.md. For example, no node is overcommitted.
 2. Once the faults have ended, each workload has the Pods that its spec asks for. A Pod is ready or finished, unless it fits no node.
+   A rollout that a scaling has stalled, as upstream, must be named by ``waits``, and must end after another scaling.
 3. A converged cluster is idle: neither an hour nor a restart of the controllers leads to a write.
 4. Crashes and pauses of components leave no trace: the same objects are created as without them, and end in the same state.
 5. A rolling update keeps ``maxSurge`` and ``maxUnavailable`` at every write.
@@ -25,9 +26,10 @@ from hypothesis.stateful import rule
 from kubesim import Cluster, ManifestError
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.faults.registry import all_kinds
+from kubesim.observe.waits.workloads import ANOTHER_SCALING
 from kubesim.selftest.lab import job, workload
 from kubesim.testing import ClusterMachine, strategies
-from kubesim.testing.builders import deployment, node, service
+from kubesim.testing.builders import deployment, node, rolling, service
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.state import VOLATILE_FIELDS, State
 from kubesim.testing.exploration.trace import Trace
@@ -82,6 +84,15 @@ def assert_idle(cluster: Cluster) -> None:
     resync_cluster(cluster)
 
 
+def resume_stalled_rollouts(cluster: Cluster) -> None:
+    """Follow the advice of ``waits`` where upstream's controller stalls too."""
+    for wait in cluster.waits():
+        if wait.waits_for == ANOTHER_SCALING:
+            name = wait.object.rpartition("/")[2]
+            cluster.scale("Deployment", name, cluster.get("Deployment", name)["spec"]["replicas"] + 1)
+            cluster.run_until_converged()
+
+
 class Rollouts(ClusterMachine):
     """Deployments are created, scaled, updated and deleted while nodes fail, come and go."""
 
@@ -94,7 +105,22 @@ class Rollouts(ClusterMachine):
 
     def check_converged(self):
         tally.record(self.cluster)
+        resume_stalled_rollouts(self.cluster)
         assert_desired_and_idle(self.cluster)
+
+
+def test_a_scaling_to_the_size_of_the_old_replica_set_stalls_a_rollout_as_upstream():
+    """The seed 639136021 has drawn this."""
+    cluster = Cluster(nodes=3)
+    cluster.apply(deployment("web", 6, strategy=rolling(0, 1)))
+    cluster.run_until_converged().apply(deployment("web", 6, image="web:2", strategy=rolling(0, 1)))
+    cluster.run_until(lambda each: sum(one["spec"]["replicas"] for one in each.objects("ReplicaSet")) == 5, catch_up=False)
+    assert ANOTHER_SCALING not in [wait.waits_for for wait in cluster.waits()]
+    cluster.scale("Deployment", "web", 5)
+    assert [wait.waits_for for wait in cluster.run_until_converged().waits()] == [ANOTHER_SCALING]
+    assert broken(cluster.objects)
+    resume_stalled_rollouts(cluster)
+    assert_desired_and_idle(cluster)
 
 
 class Faults(Rollouts):
