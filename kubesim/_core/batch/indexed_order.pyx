@@ -2,7 +2,7 @@
 
 All jobs of the trace are in a fixed binary tree that keeps similar ones together. The *members* are the jobs that wait now, and a job's
 *rank* is its position in the queue's order. Each subtree stores the lowest rank of its members, and the minimum of their *profiles*, the
-vectors by which a ``JobFilter`` judges them. For example, jobs with (8, 16) and (12, 4) of cpu and memory have the minimum (8, 4). If no
+vectors by which a ``JobFilter`` checks them. For example, jobs with (8, 16) and (12, 4) of cpu and memory have the minimum (8, 4). If no
 node has that much free, a search skips both.
 
 ``take`` hides a member from later searches until ``rewind``. The other members are *visible*. A hidden member counts in the minimum
