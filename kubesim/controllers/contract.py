@@ -36,6 +36,7 @@ class RecordEvent(NamedTuple):
 class RequestBatch(NamedTuple):
     """An action that sends requests in slow-start batches (1, 2, 4, ...) and skips the remaining batches after a failure.
 
+    It also skips them once a terminating namespace has refused a create, although that is no failure.
     Without ``slow_start``, all requests are sent at once, so none depends on another.
 
     ``event`` is recorded for each successful request, with the object's name appended to its message. The callbacks return follow-up

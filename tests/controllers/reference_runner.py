@@ -238,6 +238,8 @@ class Execution:
                     self._add_follow_ups(batch.on_success(outcome))
         elif not _is_harmless(request, outcome):
             self._on_failure(batch, outcome)
+        elif batch is not None and request.verb == "create":
+            self.sent_count = len(batch.requests)  # the namespace is terminating, so the remaining creates would be refused too
         if batch is not None and batch.on_response is not None:
             self._add_follow_ups(batch.on_response(request, outcome))
         if not (self.pending_responses or self.is_stepping):

@@ -114,6 +114,17 @@ def test_slow_start_drops_the_rest_at_the_first_failure_and_tries_again(late_ns:
 
 
 @LATE
+def test_a_terminating_namespace_ends_slow_start_without_a_failure(late_ns: int) -> None:
+    after: list[ApiError | None] = []
+    refusal = ApiError(403, "Forbidden", "the namespace is being terminated", {"causes": [{"reason": "NamespaceTerminating"}]})
+    world, _, link = make(children(NAMES, after=lambda error: after.append(error) or ()), late_ns, {"c0": [refusal]})
+    world.create("configmaps", config_map("parent"))
+    world.run(5)
+    assert link.sent == ["c0"]
+    assert after == [None]
+
+
+@LATE
 def test_without_slow_start_every_request_is_sent_and_answered_by_name(late_ns: int) -> None:
     failed: list[str] = []
 

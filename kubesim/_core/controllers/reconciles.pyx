@@ -245,6 +245,8 @@ cdef class Execution:
                 self.on_batch_success(request, batch, outcome)
         elif not is_harmless(request, outcome):
             self.on_failure(request, batch, outcome)
+        elif batch is not None and request.verb == "create":
+            self.sent_count = len(batch.requests)  # the namespace is terminating, so the remaining creates would be refused too
         if batch is not None and batch.on_response is not None:
             self.add_follow_ups(batch.on_response(request, outcome))
         return 0 if self.pending_responses or self.is_stepping else self.step()
