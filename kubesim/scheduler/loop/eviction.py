@@ -58,7 +58,7 @@ def eviction_requests(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple
         condition["observedGeneration"] = metadata["generation"]
     body = {"metadata": {"uid": victim.uid}, "status": {"conditions": [condition]}}
     return (
-        patch("pods", namespace, name, body, "strategic", "status"),
+        patch("pods", namespace, name, body, "strategic", "status").trusted(),
         delete("pods", namespace, name, preconditions={"uid": victim.uid}),
     )
 
@@ -71,4 +71,4 @@ def preempted_message(preemptor: PodInfo, node_name: str) -> str:
 def clear_nomination_request(pod: PodInfo) -> Request:
     """The request that clears a Pod's nominated node."""
     body: Object = {"metadata": {"uid": pod.uid}, "status": {"nominatedNodeName": None}}
-    return patch("pods", pod.namespace, pod.obj["metadata"]["name"], body, "strategic", "status")
+    return patch("pods", pod.namespace, pod.obj["metadata"]["name"], body, "strategic", "status").trusted()

@@ -97,12 +97,24 @@ def change(cluster, rng):
     ])()  # fmt: skip
 
 
+def preempt(cluster, rng):
+    """Add Pods of rising priority, each of which needs most of one node. A later one takes the nomination of an earlier one."""
+    selector = {"kubernetes.io/hostname": f"node-{rng.randint(1, 3)}"}
+    for priority in sorted(rng.sample(range(1, 100), rng.randint(1, 3))):
+        name = f"priority-{priority}"
+        cluster.apply({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": priority})
+        pod = builders.pod(f"urgent-{rng.getrandbits(24)}", cpu="7950m", priorityClassName=name, nodeSelector=selector)
+        pod["metadata"]["annotations"] = {"kubesim.dev/stop-delay": "20s"}
+        cluster.apply(pod)
+        cluster.run_for(rng.choice(["3ms", "2s"]))
+
+
 def allow(reviews, review):
     reviews.append(review)
     return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
 
 
-def run(seed, control_planes, debug=False, reads=False, has_rules=False):
+def run(seed, control_planes, debug=False, reads=False, has_rules=False, preempts=False):
     rng = random.Random(seed)
     cluster = Cluster(nodes=3, seed=seed, control_planes=control_planes, shuffle_ties=rng.random() < 0.5, debug=debug)
     reviews = []
@@ -122,10 +134,12 @@ def run(seed, control_planes, debug=False, reads=False, has_rules=False):
             if has_rules and rng.random() < 0.5:
                 cluster.apply(admission_rule(rng))
             change(cluster, rng)
+            if preempts:
+                preempt(cluster, rng)
         except ApiError as error:
             assert error.code != 500
         except ManifestError:
-            assert has_rules
+            assert has_rules or preempts  # a quota may refuse the preemptor
     cluster.run_for("8m")
     return cluster.digest, reviews, [(record.key, record.value) for record in cluster.parts.store.range(b"/registry/", b"/registry0").kvs]
 
@@ -140,6 +154,26 @@ def test_every_stage_and_every_reader_leaves_a_run_as_it_is(seed, control_planes
 @pytest.mark.parametrize("seed", range(8, 17))
 def test_every_stage_leaves_a_run_with_policies_webhooks_and_managed_fields_as_it_is(seed):
     assert run(seed, 1, debug=True, has_rules=True) == run(seed, 1, has_rules=True)
+
+
+def test_every_stage_leaves_a_run_with_preemption_as_it_is(monkeypatch):
+    write = TrustedWrites.write
+    patched_fields = Counter()
+
+    def counted(self, request):
+        response = write(self, request)
+        if response is not None and request.verb == "patch" and request.subresource == "status":
+            status = request.obj["status"]
+            patched_fields.update(each.get("reason") for each in status.get("conditions", ()))
+            patched_fields["cleared nomination"] += status == {"nominatedNodeName": None}
+        return response
+
+    monkeypatch.setattr(TrustedWrites, "write", counted)
+    for seed in range(17, 23):
+        options = {"has_rules": seed % 2 == 0, "preempts": True}
+        assert run(seed, 1, debug=True, **options) == run(seed, 1, **options), seed
+    assert patched_fields["PreemptionByScheduler"]
+    assert patched_fields["cleared nomination"]
 
 
 @pytest.mark.parametrize("seed", range(4))
