@@ -48,6 +48,7 @@ from kubesim.cluster.load import ENDPOINT_SLICE_CONTROLLER, DemandMixin
 from kubesim.cluster.names import resource_of, stored_name
 from kubesim.cluster.objects import Source
 from kubesim.cluster.operations import OperationsMixin
+from kubesim.cluster.polling import checked_interval_ns
 from kubesim.cluster.selecting import select_nodes
 from kubesim.drive import virtual
 from kubesim.drive.session import check_intact
@@ -376,19 +377,29 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         return self
 
     def run_until(
-        self, condition: str | Predicate, timeout: Duration = "1h", progress: OnProgress = None, *, catch_up: bool | None = None
+        self,
+        condition: str | Predicate,
+        timeout: Duration = "1h",
+        progress: OnProgress = None,
+        *,
+        catch_up: bool | None = None,
+        interval: Duration | None = None,
     ) -> Self:
         """Run until ``condition`` holds: a function of the cluster, or ``"KIND [NAMESPACE/]NAME STATE"``.
 
         STATE is ``exists``, ``terminating``, ``deleted``, ``available`` (all replicas), ``complete``, a condition type or a phase. A
         function is called after each write and at intervals of virtual time: every second if it reads ``now`` or ``virtual_seconds``.
 
+        Pass ``interval``, such as ``"1s"``, if the function lists hundreds of objects: a call after each write then costs far more than
+        the run. The condition is checked only at multiples of ``interval`` since this call, and at the timeout, so it misses a state
+        that ends between two checks. Unless ``catch_up`` is ``False``, the controllers react to your writes before the first check.
+
         With a function, always pass ``catch_up``. Right after a write, every status and every owned object is still the old one. With
         ``True``, the controllers first react to your writes, for up to about two virtual seconds. With ``False``, the wait ends as soon
         as the condition is true.
 
-        Without ``catch_up``, they react first if the condition holds at the call and reads a status or a ``resourceVersion``. The
-        exceptions:
+        Without ``catch_up`` and ``interval``, they react first if the condition holds at the call and reads a status or a
+        ``resourceVersion``. The exceptions:
 
         - A Pod's status, a Pending claim or volume, and the states ``exists``, ``terminating`` and ``deleted`` count at once.
         - So does a function that holds because ``observedGeneration`` is behind. To find that out, your function may be called with past
@@ -400,10 +411,11 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
         Raises:
             NotConverged: ``timeout`` of virtual time has passed.
-            ValueError: The string is not a condition, or ``catch_up`` is no boolean.
+            ValueError: The string is not a condition, ``catch_up`` is no boolean, or ``interval`` is under a millisecond.
         """
         if catch_up not in (None, True, False):
             raise ValueError(f"catch_up is {catch_up!r}; expected True, False or None")
+        interval_ns = None if interval is None else checked_interval_ns(interval)
         test = compile_test(self.apiserver, condition) if isinstance(condition, str) else checked_predicate(condition)
         text = condition if isinstance(condition, str) else ""
         what = text or "the condition"
@@ -425,7 +437,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
                 clock_reads=lambda: self._clock_reads,
                 find_waits=self.waits,
             )
-            outcome = wait.run(catch_up)
+            outcome = wait.run(catch_up) if interval_ns is None else wait.run_at_intervals(catch_up, interval_ns)
         if wait.stale_resource:
             stale = f"the condition held on {wait.stale_resource} before their controller had seen your writes"
             self._warn("run_until", f"{stale}; pass catch_up=True to let it react first, or catch_up=False if you meant this moment")
@@ -439,6 +451,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
                 hint += f"; {brief} (if you meant that moment, {advice})"
             elif catch_up:
                 hint += "; with catch_up=True, it was first checked after the controllers had seen your writes"
+            if interval_ns is not None:
+                hint += f"; it was checked only every {format_duration(interval_ns)}"
             raise self._timeout_error(what, timeout, hint)
         return self
 

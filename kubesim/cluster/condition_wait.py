@@ -89,10 +89,21 @@ class ConditionWait:
         if catches_up is None:
             return self._run_by_default_rule()
         if catches_up:
-            # The timeout does not cut this short, or a short one would trust a stale status.
-            self.catch_up.run(lambda until_ns: self.run_cluster(until_ns, lambda: False), lambda: self.supervisor.is_idle)
+            self._let_controllers_react()
         until_ns = max(self.until_ns, self.plane.kernel.now_ns)
         return WaitOutcome.HOLDS if self._run_until(self.holds, until_ns) else WaitOutcome.TIMED_OUT
+
+    def run_at_intervals(self, catches_up: bool | None, interval_ns: int) -> WaitOutcome:
+        """Run the wait of a call with the keyword ``interval``. The default rule does not apply, since it calls the condition itself."""
+        start_ns = self.plane.kernel.now_ns
+        if catches_up or (catches_up is None and self.catch_up.is_due):
+            self._let_controllers_react()
+        is_met = polling.run_at_intervals(self.plane, self.run_cluster, self.holds, start_ns, interval_ns, self.until_ns)
+        return WaitOutcome.HOLDS if is_met else WaitOutcome.TIMED_OUT
+
+    def _let_controllers_react(self) -> None:
+        # The timeout does not cut this short, or a short one would trust a stale status.
+        self.catch_up.run(lambda until_ns: self.run_cluster(until_ns, lambda: False), lambda: self.supervisor.is_idle)
 
     def _run_by_default_rule(self) -> WaitOutcome:
         start_ns = self.plane.kernel.now_ns

@@ -1,9 +1,10 @@
-"""The loop behind ``Cluster.run_until``: run a cluster until a condition on its objects or its clock becomes true."""
+"""The loops behind ``Cluster.run_until``: run a cluster until a condition on its objects or its clock becomes true."""
 
 from collections.abc import Callable
 
 from kubesim.cluster.control_plane import ControlPlane
-from kubesim.kernel.time import DAY, HOUR, MINUTE, SECOND
+from kubesim.kernel.durations import Duration, duration_ns
+from kubesim.kernel.time import DAY, HOUR, MILLISECOND, MINUTE, SECOND
 
 # ``run_cluster(deadline_ns, should_stop)`` runs the cluster until the deadline, or until ``should_stop()`` is true.
 # It returns True if the run ended before the deadline.
@@ -51,3 +52,28 @@ def run_until(
         stopped_early = run_cluster(next_poll_ns, check_after_write)
         if is_met or check() or stopped_early or kernel.now_ns >= until_ns:
             return is_met
+
+
+def checked_interval_ns(interval: Duration) -> int:
+    """Read the keyword ``interval``. Raises ValueError if it is so short that an hour's wait would need many millions of checks."""
+    interval_ns = duration_ns("interval", interval)
+    if interval_ns < MILLISECOND:
+        raise ValueError(f'interval is {interval!r}; expected a millisecond or more, with its unit, such as "1s"')
+    return interval_ns
+
+
+def run_at_intervals(
+    plane: ControlPlane, run_cluster: RunCluster, condition: Callable[[], object], start_ns: int, interval_ns: int, until_ns: int
+) -> bool:
+    """Like ``run_until``, but call ``condition`` only at multiples of ``interval_ns`` after ``start_ns``, and at ``until_ns``."""
+    kernel = plane.kernel
+    earliest_ns = kernel.now_ns
+    while True:
+        to_next_multiple_ns = (start_ns - earliest_ns) % interval_ns
+        check_ns = min(earliest_ns + to_next_multiple_ns, until_ns)
+        stopped_early = check_ns > kernel.now_ns and run_cluster(check_ns, lambda: False)
+        if condition():
+            return True
+        if stopped_early or kernel.now_ns >= until_ns:
+            return False
+        earliest_ns = kernel.now_ns + 1  # on several hosts, the condition's own requests can take time

@@ -80,7 +80,15 @@ class ExploredCluster(Cluster):
         with run.step():
             return self if self._cut_step_short() else super().run_for(duration, progress)
 
-    def run_until(self, condition: Any, timeout: Duration = "1h", progress: OnProgress = None, *, catch_up: bool | None = None) -> Self:
+    def run_until(
+        self,
+        condition: Any,
+        timeout: Duration = "1h",
+        progress: OnProgress = None,
+        *,
+        catch_up: bool | None = None,
+        interval: Duration | None = None,
+    ) -> Self:
         """See ``Cluster.run_until``."""
         run = self._exploration_run
         if not in_process(self.kernel):
@@ -89,7 +97,7 @@ class ExploredCluster(Cluster):
             if self._cut_step_short():  # no search plans that, but a replay string of 0.8.0 may
                 return self
             try:
-                return super().run_until(condition, self._with_recovery_time(timeout), progress, catch_up=catch_up)
+                return super().run_until(condition, self._with_recovery_time(timeout), progress, catch_up=catch_up, interval=interval)
             except NotConverged:
                 if not run.injector.is_controller_down:
                     raise
