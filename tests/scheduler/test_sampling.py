@@ -70,6 +70,28 @@ def test_the_start_rotates() -> None:
     assert engine._sampler.next_start == 4
 
 
+def test_a_pod_that_names_nodes_leaves_the_search_of_other_pods_as_it_was() -> None:
+    engine = SchedulingEngine(SchedulerConfig(tie_break=FIRST, percentage=20))
+    for index in range(300):
+        engine.add_node(node(f"n{index:03}", cpu="1" if index < 150 else "4"))
+    terms = [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [f"n{index:03}"]}]} for index in range(150)]
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}
+    assert engine.schedule(pod("before", "2")).node_name
+    assert engine.schedule(pod("named", "1", affinity=affinity)).node_name
+    assert engine.schedule(pod("after", "2")).node_name
+
+
+def test_each_profile_keeps_its_own_percentage() -> None:
+    engine = SchedulingEngine(SchedulerConfig((Profile(percentage=20), Profile("wide", percentage=90)), tie_break=FIRST))
+    for index in range(200):
+        engine.add_node(node(f"n{index:03}"))
+    starts = []
+    for number, profile in enumerate(["default-scheduler", "wide", "default-scheduler"]):
+        engine.schedule(pod(f"p{number}", "1", schedulerName=profile))
+        starts.append(engine._sampler.next_start)
+    assert starts == [100, (100 + 180) % 200, (100 + 180 + 100) % 200]
+
+
 labels = st.sampled_from([{}, {ZONE: "a"}, {ZONE: "b"}])
 
 

@@ -25,10 +25,11 @@ class AffinityFilter(Step):
 class SpreadFilter(Step):
     def __init__(self, counts: Counts, topology: Topology, slack: int, domain_count_min: int) -> None: ...
 
+class SearchStart:
+    index: int
+
 class Sample(Step):
-    wanted: int
-    start: int
-    def set_order(self, order: NDArray[np.int64]) -> None: ...
+    def __init__(self, order: NDArray[np.int64], wanted: int, start: SearchStart) -> None: ...
 
 class Score(Step):
     def __init__(self, raw_N: NDArray[np.float64], weight: int, by_maximum: bool, is_reused: bool = False) -> None: ...

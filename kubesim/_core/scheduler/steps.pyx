@@ -170,32 +170,38 @@ cdef class SpreadFilter(Step):
         return 0
 
 
+cdef class SearchStart:
+    """The index in the search order at which a scheduler's next search for feasible nodes begins. All its ``Sample`` steps share it."""
+
+    cdef public Py_ssize_t index
+
+
 cdef class Sample(Step):
     """percentageOfNodesToScore: keeps only the first ``wanted`` feasible rows of ``order`` (int64).
 
     The filters must reject the rows that are not in ``order``, since this step removes nothing if all of ``order`` is wanted.
-    The search begins at index ``start`` and wraps around. Afterwards ``start`` points past the last row that was examined.
+    The search begins at ``start`` and wraps around. Afterwards ``start`` points past the last row that was examined.
+    The step itself never changes, so a plan may cache it.
     """
 
     cdef const int64_t[::1] order
-    cdef public Py_ssize_t wanted, start
+    cdef Py_ssize_t wanted
+    cdef SearchStart start
 
-    def __cinit__(self):
-        self.order = None
-
-    def set_order(self, order not None):
-        """Search these rows from now on."""
+    def __cinit__(self, order not None, Py_ssize_t wanted, SearchStart start not None):
         self.order = order
+        self.wanted = wanted
+        self.start = start
 
     cdef int apply(self, Scan scan) except -1:
-        if self.order is None or self.order.shape[0] == 0:
+        if self.order.shape[0] == 0:
             return 0
         cdef Py_ssize_t row
         cdef Py_ssize_t found = 0
         cdef Py_ssize_t count = self.order.shape[0]
-        cdef Py_ssize_t position = <size_t> self.start % count
+        cdef Py_ssize_t position = <size_t> self.start.index % count
         if self.wanted >= count:  # as in any cluster of under 100 nodes
-            self.start = position
+            self.start.index = position
             return 0
         cdef uint64_t *examined = clear_rows(scan.scratch_rows, scan.block_count)
         for _ in range(count):
@@ -207,7 +213,7 @@ cdef class Sample(Step):
             position = position + 1 if position + 1 < count else 0
             if found == self.wanted:
                 break
-        self.start = position
+        self.start.index = position
         intersect(scan.feasible, examined, scan.block_count)
         return 0
 

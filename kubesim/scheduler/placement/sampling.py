@@ -10,7 +10,7 @@ Upstream: pkg/scheduler/schedule_one.go (findNodesThatPassFilters, numFeasibleNo
 
 import numpy as np
 
-from kubesim._core.scheduler.steps import Sample
+from kubesim._core.scheduler.steps import Sample, SearchStart
 from kubesim.scheduler.state import Ints, NodeTable
 from kubesim.types import Labels, OrderedSet
 
@@ -96,17 +96,17 @@ class Sampler:
     def __init__(self, table: NodeTable) -> None:
         self.order = NodeOrder()
         self._table = table
-        self._sample_filter = Sample()  # the compiled filter that takes the sample; it stores where the next search begins
+        self._start = SearchStart()
         self._rows: tuple[list[str], Ints] = ([], np.zeros(0, np.int64))  # the last result of ``order.names``, and those nodes' rows
 
     @property
     def next_start(self) -> int:
         """The index in the search order at which the next search begins."""
-        return self._sample_filter.start
+        return self._start.index
 
     @next_start.setter
     def next_start(self, start: int) -> None:
-        self._sample_filter.start = start
+        self._start.index = start
 
     def save_node(self, name: str, labels: Labels | None) -> None:
         """Call this before a node gets these labels or is removed (None). It records in the table's undo log how to restore the order."""
@@ -118,10 +118,10 @@ class Sampler:
 
     def restart(self) -> None:
         """Begin the next search at the first node. Upstream does so after a search that had only one candidate node."""
-        self._sample_filter.start = 0
+        self._start.index = 0
 
     def step(self, node_names: frozenset[str] | None, percentage: int, has_scores: bool) -> Sample:
-        """Prepare and return the compiled filter that keeps only a sample of the feasible nodes, for one Pod's search.
+        """Return a compiled filter that keeps only a sample of the feasible nodes. It is valid until a node changes.
 
         ``node_names`` limits the search to those nodes, unless it is None. If ``has_scores`` is false, the scheduler profile has no score
         plugins, so the first feasible node is enough.
@@ -135,6 +135,5 @@ class Sampler:
         if node_names is not None:
             is_allowed = self._table.named_N(node_names)  # one flag per row
             search_rows = search_rows[is_allowed[search_rows]]
-        self._sample_filter.set_order(search_rows)
-        self._sample_filter.wanted = feasible_nodes_to_find(len(search_rows), percentage) if has_scores else 1
-        return self._sample_filter
+        wanted = feasible_nodes_to_find(len(search_rows), percentage) if has_scores else 1
+        return Sample(search_rows, wanted, self._start)
