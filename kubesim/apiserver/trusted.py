@@ -12,6 +12,7 @@ writes. ``tests/property/apiserver/test_trusted_writes.py`` requires the same hi
 from kubesim._core.api.revised import equal_except
 from kubesim._core.apiserver.commit import TrustedCommits
 from kubesim.api.equality import unchanged_from
+from kubesim.api.meta import with_field
 from kubesim.apiserver.deletion import is_removable
 from kubesim.apiserver.event_leases import LEASE_TTL_SECONDS
 from kubesim.apiserver.metadata import for_update, is_next_generation
@@ -47,7 +48,7 @@ class TrustedWrites(TrustedCommits):
         if request.verb == "patch":
             new = apply_patch(request, old, resource.kind.schema)
             if request.subresource:  # a patched condition loses its null fields, which is no change
-                new = unchanged_from(new, old, resource.kind.schema)
+                new = unchanged_from(_without_null_in_last_condition(new), old, resource.kind.schema)
         sent, stored = new["metadata"], old["metadata"]
         if sent.get("resourceVersion") != stored["resourceVersion"] or sent.get("uid") != stored["uid"]:
             return None
@@ -74,3 +75,16 @@ class TrustedWrites(TrustedCommits):
         """Return ``new`` with its ``managedFields`` adjusted for the write."""
         fields = self._pipeline.fields
         return fields.without_timestamp_changes(fields.track_update(resource, request, new, old), old)
+
+
+def _without_null_in_last_condition(obj: Object) -> Object:
+    """Drop ``lastProbeTime: null`` from the last condition, as the pipeline drops every null from a patched list.
+
+    ``unchanged_from`` then restores the nulls by position. A patch that adds a condition moves the last one to a position that the old
+    list lacks, so only that one can lose its null.
+    """
+    conditions = obj.get("status", {}).get("conditions")
+    if not conditions or conditions[-1].get("lastProbeTime", "") is not None:
+        return obj
+    last = {name: value for name, value in conditions[-1].items() if name != "lastProbeTime"}
+    return with_field(obj, ("status", "conditions"), [*conditions[:-1], last])

@@ -98,15 +98,17 @@ def change(cluster, rng):
 
 
 def preempt(cluster, rng):
-    """Add Pods of rising priority, each of which needs most of one node. A later one takes the nomination of an earlier one."""
+    """Add large Pods of rising priority to one node. A later one that needs further victims takes an earlier one's nomination."""
     selector = {"kubernetes.io/hostname": f"node-{rng.randint(1, 3)}"}
-    for priority in sorted(rng.sample(range(1, 100), rng.randint(1, 3))):
+    sizes = rng.choice([["7950m"], ["7950m", "7950m"], ["3", "3", "3", "7950m"]])
+    for cpu in sizes:
+        priority = len(list(cluster.objects("PriorityClass")))
         name = f"priority-{priority}"
         cluster.apply({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": priority})
-        pod = builders.pod(f"urgent-{rng.getrandbits(24)}", cpu="7950m", priorityClassName=name, nodeSelector=selector)
+        pod = builders.pod(f"urgent-{rng.getrandbits(24)}", cpu=cpu, priorityClassName=name, nodeSelector=selector)
         pod["metadata"]["annotations"] = {"kubesim.dev/stop-delay": "20s"}
         cluster.apply(pod)
-        cluster.run_for(rng.choice(["3ms", "2s"]))
+        cluster.run_for(rng.choice(["3ms", "2s", "2s", "2s"]))
 
 
 def allow(reviews, review):
