@@ -23,29 +23,41 @@ def lag(kind, delay="10s"):
     return _fault("delay-event", resource=RESOURCES[kind], delay=delay, duration="3s")
 
 
+def in_a_row(*changes, first_after="1s"):
+    """Return the arguments of ``_then`` for changes that are 2 ms apart, after a first pause."""
+    pauses = [first_after] + ["2ms"] * (len(changes) - 1)
+    return [part for timed_change in zip(pauses, changes, strict=True) for part in timed_change]
+
+
 def orphan_of_a_deleted_owner(owner):
     """The cache still has an owner that is deleted, or replaced by a namesake, when one of its children becomes an orphan."""
     kind = owner["kind"]
     disown = _mark("ReplicaSet" if kind == "Deployment" else "Pod", ownerReferences=None)
-    return _then("1s", lag(kind), "2ms", _remove(kind), "2ms", ("add", owner), "2ms", disown, "40s", ("add", owner))
+    add_owner = ("add", owner)
+    while_the_cache_lags = in_a_row(lag(kind), _remove(kind), add_owner, disown)
+    return _then(*while_the_cache_lags, *in_a_row(add_owner, first_after="40s"))
 
 
 def late_extension():
     """A Job's time to live grows just before it ends."""
     spec = {"ttlSecondsAfterFinished": 30, "backoffLimit": 0, "template": specs._job_template("Never", "5s")}
     job = specs.manifest("batch/v1", "Job", spec, "brief")
-    return _then("1s", ("add", job), "25s", lag("Job", "40s"), "2ms", _edit("Job", "brief", ttlSecondsAfterFinished=300))
+    extend = _edit("Job", "brief", ttlSecondsAfterFinished=300)
+    unseen_extension = in_a_row(lag("Job", delay="40s"), extend, first_after="25s")
+    return _then(*in_a_row(("add", job)), *unseen_extension)
 
 
 def races(name, theme):
     """Return the changes for one theme."""
-    found = [_then("1s", KUBELET_OBSTACLE, "2ms", OneOf(DELETE_POD, POD_LOSS, NODE_FAILURE, theme.changes))] * 2
+    found = [_then(*in_a_row(KUBELET_OBSTACLE, OneOf(DELETE_POD, POD_LOSS, NODE_FAILURE, theme.changes)))] * 2
     if name in RESOURCES:
-        found.append(_then("1s", OneOf(lag(name), lag("Pod")), "2ms", theme.changes, "1s", theme.changes))
+        unseen_change = in_a_row(OneOf(lag(name), lag("Pod")), theme.changes)
+        found.append(_then(*unseen_change, *in_a_row(theme.changes)))
     if name in WORKLOADS:
         found.append(OneOf(orphan_of_a_deleted_owner(theme.objects[0]), late_extension() if name == "Job" else found[-1]))
     if name == "Node":  # a Pod runs on a node that the controllers do not know yet
-        found.append(_then("1s", lag("Node", "90s"), "2ms", ("add-node-with-pod",)))
+        found.append(_then(*in_a_row(lag("Node", delay="90s"), ("add-node-with-pod",))))
     if name == "Secret":  # a dependent gets an owner that the controllers do not know yet
-        found.append(_then("1s", lag("Pod"), "2ms", ("add", specs.pod()), "2ms", ("own", ANY, "Pod", -1, False)))
+        own_by_newest_pod = ("own", ANY, "Pod", -1, False)
+        found.append(_then(*in_a_row(lag("Pod"), ("add", specs.pod()), own_by_newest_pod)))
     return OneOf(*found)
