@@ -79,7 +79,11 @@ class Injector:
                 self.target.kernel.after(fault.duration_ns, self.end, number)
 
     def _new_stream(self, fault: Fault) -> Stream:
-        """Return a random stream that depends on the cluster's seed and on this fault, but not on unrelated faults."""
+        """Return a random stream that depends on the cluster's seed, and on the fault's kind, seed, start and simple parameters.
+
+        A selector and ``of`` are no simple parameters, so faults that differ only in those are told apart by the order in which they
+        begin. Seeded programs depend on these draws.
+        """
         simple_values = [value for value in fault.parameters.values() if isinstance(value, str | int | list)]
         name = f"fault/{fault.kind.name}/{fault.seed}/{fault.at_ns}/{simple_values}"
         self._stream_counts[name] += 1
