@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 import yaml
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import HealthCheck, Phase, find, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import rule, run_state_machine_as_test
 
@@ -158,3 +158,15 @@ def test_an_open_schema_gives_variations_of_examples(tmp_path):
     assert len({each["replicas"] for each in specs}) > 1
     with pytest.raises(ValueError, match="examples has no Site"):
         strategies.custom_objects(kit.definition(), examples=builders.pod())
+
+
+@pytest.mark.parametrize("kind", ["kill-pods", "crash-loop", "oom"])
+def test_a_drawn_fault_hits_a_pod_outside_the_default_namespace(kind):
+    web = builders.deployment("web", 1)
+    web["metadata"]["namespace"] = "shop"
+    cluster = Cluster(nodes=1)
+    cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}, web)
+    [before] = cluster.run_until_converged().list("Pod", "shop")
+    cluster.inject(**find(strategies.faults(cluster, [kind]), lambda _: True, settings=settings(FEW, database=None)))
+    [after] = cluster.run_for("10m").list("Pod", "shop")
+    assert after["metadata"]["uid"] != before["metadata"]["uid"] or after["status"]["containerStatuses"][0]["restartCount"]

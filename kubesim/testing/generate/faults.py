@@ -13,6 +13,7 @@ from kubesim.testing.search.selection import API_KINDS
 from kubesim.types import Object
 
 StrategiesByKind = dict[str, dict[str, st.SearchStrategy[Any]]]  # kind of fault -> the strategies of its parameters
+POD_SELECTION = "pods"  # stands for a selector and its namespace, which are drawn together
 NODE_KINDS = ("fail-node", "shutdown-node", "lose-lease", "disk-pressure", "memory-pressure")
 SHORT_DURATIONS = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
 LONG_DURATIONS = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
@@ -34,6 +35,7 @@ def _faults(draw: st.DrawFn, cluster: Cluster, table: StrategiesByKind) -> Objec
     fault = {"kind": kind}
     for name, values in {"duration": SHORT_DURATIONS, **table[kind]}.items():
         fault[name] = draw(values)
+    fault |= fault.pop(POD_SELECTION, {})
     name, places = _locations(cluster, fault)
     if places:
         fault[name] = draw(any_of(*places))
@@ -87,8 +89,13 @@ def _node_faults(cluster: Cluster) -> StrategiesByKind:
 
 
 def _pod_faults(cluster: Cluster) -> StrategiesByKind:
-    selectors = sorted({f"{key}={value}" for pod in cluster.objects("pods") for key, value in meta.labels_of(pod).items()})
-    if not selectors:
+    labels = {(meta.namespace_of(pod), f"{key}={value}") for pod in cluster.objects("pods") for key, value in meta.labels_of(pod).items()}
+    if not labels:
         return {}
-    pods = {"selector": any_of(*selectors), "duration": LONG_DURATIONS}
+    pods = {POD_SELECTION: any_of(*sorted(labels)).map(_pod_selection), "duration": LONG_DURATIONS}
     return {"crash-loop": pods, "oom": pods, "kill-pods": {**pods, "count": st.integers(1, 3)}}
+
+
+def _pod_selection(label: tuple[str, str]) -> Object:
+    namespace, selector = label
+    return {"selector": selector} if namespace == "default" else {"selector": selector, "namespace": namespace}
