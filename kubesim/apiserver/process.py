@@ -18,6 +18,10 @@ Clients send ``("c", connection, (phase, frames))``, where the phase is "open" i
                                                         ("watch_failed", number, ApiError)
     ("ping", messages sent)                             ("pong", whether all of them have arrived, messages sent)
 
+A user's program serves its watches from a copy of the replica, and needs only to know how far this server has got. So a watch of the
+resource ``REVISIONS`` has no objects, and its events are the revisions that the replica reaches. The response to the verb ``SYNC`` is the
+replica's revision, once that is at least the option ``revision`` and, with ``needsQuorum``, etcd's current one.
+
 A server that is not ready replies ``("refused", connection)`` to a new connection, and ``("closed", connection)`` ends an open one. The
 load balancer's health check ``("health", check number)`` gets the reply ``("healthy", check number, True or False)``.
 
@@ -48,6 +52,8 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 
 ALL_KEYS = (b"\0", b"\0")  # the range of all keys
+REVISIONS = "*"
+SYNC = "sync"
 CATCH_UP_NS_MAX = 3 * SECOND  # how long a watch waits for the replica to reach its revision
 STARTUP_RETRY_NS = 500 * MILLISECOND
 ConnectionKey = tuple[str, Any]  # (the host that a message came from, the connection)
@@ -88,6 +94,7 @@ class ApiProcess:
         self._replica: Replica
         self._feed: EtcdWatch | None = None  # the etcd watch that updates the replica
         self._watches: dict[ConnectionKey, dict[int, _WatchStream]] = {}  # every open connection -> its watches by number
+        self._revision_watches: dict[ConnectionKey, tuple[int, int]] = {}  # each watch's number, and the last revision that it was sent
         self._waiters: list[tuple[int, Callable[[], object]]] = []  # callbacks, each with the replica revision that it waits for
         self._message_counts: dict[ConnectionKey, tuple[int, int]] = {}  # messages received and sent
         self._outbox: dict[ConnectionKey, list[tuple[Any, ...]]] = {}  # the frames of the next message on each connection
@@ -117,6 +124,7 @@ class ApiProcess:
             self._feed = None
         watches, self._watches = self._watches, {}
         self._message_counts = {}
+        self._revision_watches = {}
         self._waiters = []
         self._outbox = {}
         self._paused = None
@@ -207,6 +215,8 @@ class ApiProcess:
         self._replica.store.replicate(changes)
         if self.server is not None and changes:
             self.server.on_replica_change()
+            for key in self._revision_watches:
+                self._report_revision(key)
         self._run_waiters()
 
     def _watch_end_handler(self, epoch: int) -> Callable[[Exception], object]:
@@ -296,7 +306,10 @@ class ApiProcess:
         if kind == "request":
             _, number, request = frame
             self.request_count += 1
-            self._submit(request, lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
+            handle = self._sync if request.verb == SYNC else self._submit
+            handle(request, lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
+        elif kind == "watch" and frame[2] == REVISIONS:
+            self._watch_revisions(key, number=frame[1], revision=frame[4])
         elif kind == "watch":
             _, number, resource, selection, revision = frame
             self._open_watch(key, number, resource, selection, revision)
@@ -311,6 +324,18 @@ class ApiProcess:
             self.server.submit(request, lambda outcome: done(self.with_skipped_lease_renewals(outcome)), hops)
         else:
             self.server.submit(request, done, hops)
+
+    def _sync(self, request: Request, done: Callable[[Any], object], hops: Hops) -> None:
+        def on_caught_up(error: Exception | None) -> None:
+            if error is None:
+                self.when_replica_reaches(request.options["revision"], lambda: done(self.revision))
+            else:
+                done(ApiError(504, "Timeout", str(error)))
+
+        if request.options["needsQuorum"]:
+            self.when_caught_up(on_caught_up)
+        else:
+            on_caught_up(None)
 
     def respond(self, key: ConnectionKey, frame: tuple[Any, ...]) -> None:
         """Add a frame to the next message to a client. Frames that would arrive at the same virtual time share one message."""
@@ -378,6 +403,19 @@ class ApiProcess:
 
     # -- watches
 
+    def _watch_revisions(self, key: ConnectionKey, number: int, revision: int | None) -> None:
+        if revision is None:
+            revision = self.revision
+            self.respond(key, ("list", number, [], revision))
+        self._revision_watches[key] = (number, revision)
+        self._report_revision(key)
+
+    def _report_revision(self, key: ConnectionKey) -> None:
+        number, reported = self._revision_watches[key]
+        if self.revision > reported:
+            self._revision_watches[key] = (number, self.revision)
+            self.respond(key, ("events", number, reported, [self.revision], self.revision))
+
     def _open_watch(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str], revision: int | None) -> None:
         """Start a watch once the replica has reached ``revision``. ``selection`` has its namespace, label selector and field selector."""
         previous = self._watches[key].pop(number, None)
@@ -441,6 +479,7 @@ class ApiProcess:
     def _close_connection(self, key: ConnectionKey) -> None:
         for stream in self._watches.pop(key, {}).values():
             stream.watch.cancel()
+        self._revision_watches.pop(key, None)
         self._message_counts.pop(key, None)
         self._outbox.pop(key, None)
 

@@ -122,6 +122,16 @@ class LocalControlPlane:
         """Execute a request and ignore the response."""
         self.apiserver.submit(request, lambda outcome: None)
 
+    def interpose(self, requests: Sequence[Request]) -> None:
+        """Execute a fault's requests."""
+        for request in requests:
+            self.send(request)
+
+    @property
+    def is_interposing(self) -> bool:
+        """False, since a request takes no time here."""
+        return False
+
     def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:

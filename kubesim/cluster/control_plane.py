@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from kubesim._core.store.revision_store import RevisionStore
@@ -86,6 +86,13 @@ class ControlPlane(Protocol):
 
     def send(self, request: Request) -> None:
         """Send a request from inside the simulation and ignore the response."""
+
+    def interpose(self, requests: Sequence[Request]) -> None:
+        """Send a fault's requests one after another, before the request that the fault has hit."""
+
+    @property
+    def is_interposing(self) -> bool:
+        """Whether that request still has to wait."""
 
     def crash(self, component: str, host: str) -> Undo:
         """Kill a component on ``host`` (empty: everywhere); return the function that restarts it."""

@@ -17,8 +17,9 @@ This module builds those hosts, and tells the cluster how they are doing. Each p
 Upstream: kubeadm's two topologies of highly available clusters; its load balancer is haproxy with keepalived.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from kubesim._core.store.revision_store import RevisionStore
@@ -36,7 +37,9 @@ from kubesim.cluster import metrics_api
 from kubesim.cluster.api_client import HAClient
 from kubesim.cluster.candidates import RESTART_NS, ComponentAddress, ElectionCandidate  # noqa: F401 (RESTART_NS was defined here)
 from kubesim.cluster.config import ClusterConfig
+from kubesim.cluster.ha_outbound import HostOutboundClient, WebhookServers
 from kubesim.cluster.idle import IdlePlane
+from kubesim.cluster.interposed_writes import InterposedWrites
 from kubesim.cluster.kubelets import make_kubelets
 from kubesim.cluster.node_leases import NodeLeases
 from kubesim.cluster.usage import KubeletUsage
@@ -73,6 +76,8 @@ class HAControlPlane:
         # This state outlives the restarts and failovers of the components that use it.
         self.observers: list[Any] = []  # the controller manager calls these on each reconcile
         self.outbound_client = FunctionWebhooks(self.kernel)  # the Python functions that serve webhooks and aggregated APIs
+        self.webhook_servers: WebhookServers = {}  # the users' programs that serve webhooks
+        self.interposed_writes = InterposedWrites(self.kernel, self._shared_link)
         self.hops: Hops = ()  # the hosts that the current request has passed through
         self._preemptions = PreemptionLog()
         self._last_leaders: dict[str, Any] = {}  # component name -> the instance that was elected last
@@ -120,6 +125,7 @@ class HAControlPlane:
     def _build_clients(self) -> None:
         """Connect the user and the kubelets to the virtual IP."""
         self.links: list[NetworkLink] = []
+        self._client_addresses: dict[str, ComponentAddress] = {}
         # The methods of ``Cluster`` call ``apiserver``. Here that is a client with the interface of an apiserver.
         user_link = self.link("kubectl")
         self.apiserver = HAClient(
@@ -158,7 +164,7 @@ class HAControlPlane:
     def _add_apiserver(self, host: str, etcd_endpoints: list[str]) -> Process:
         address = f"{host}/kube-apiserver"
         etcd_client = self.etcd_cluster.client(f"{address}/etcd-client", etcd_endpoints)
-        apiserver = ApiProcess(self.kernel, self.network, address, etcd_client, self._make_server, self._record_hops)
+        apiserver = ApiProcess(self.kernel, self.network, address, etcd_client, partial(self._start_server, address), self._record_hops)
         apiserver.with_skipped_lease_renewals = self.idle.with_skipped_renewals
         self.apiservers[host] = apiserver
         return Process("kube-apiserver", (address, etcd_client.host), apiserver.start, apiserver.stop, apiserver.pause, apiserver.resume)
@@ -185,14 +191,17 @@ class HAControlPlane:
 
     # -- what a process builds anew after each start or election
 
+    def _start_server(self, address: str, replica: Replica, name: str) -> ApiServer:
+        server = self._make_server(replica, name)
+        server.outbound_client = HostOutboundClient(self.apiserver, self.network, address, self.webhook_servers)
+        return server
+
     def _make_server(self, replica: Replica, name: str) -> ApiServer:
         config = self.config
-        server = ApiServer(
+        return ApiServer(
             self.kernel, replica, name=name, kinds=config.kinds, release=config.release, bootstrap=False, debug=config.debug,
             audit=self.audit,
         )  # fmt: skip
-        server.outbound_client = self.outbound_client
-        return server
 
     def _make_scheduler(self, link: NetworkLink) -> Scheduler:
         config = self.config
@@ -214,7 +223,12 @@ class HAControlPlane:
     # -- API clients
 
     def new_link(
-        self, address: ComponentAddress, user: str, apiserver: ApiProcess | None = None, settings: LinkSettings | None = None
+        self,
+        address: ComponentAddress,
+        user: str,
+        apiserver: ApiProcess | None = None,
+        settings: LinkSettings | None = None,
+        link_class: type[NetworkLink] = NetworkLink,
     ) -> NetworkLink:
         """Connect a client at ``address`` to ``apiserver``, or else to the virtual IP. It replaces any earlier client at ``address``."""
 
@@ -222,15 +236,24 @@ class HAControlPlane:
             return self.address.holder if apiserver is None else apiserver.host
 
         first_id = address.link_count * IDS_PER_LINK
-        link = NetworkLink(self.kernel, self.network, address.name, user, resolve, settings, number=first_id)
+        link = link_class(self.kernel, self.network, address.name, user, resolve, settings, number=first_id)
         address.link_count += 1
         address.receiver = link.receive
-        self.links.append(link)
+        self.links = [*(each for each in self.links if not each.is_closed), link]
         return link
 
     def link(self, user: str) -> NetworkLink:
         """Open an API client outside the control plane's hosts. Its address is its user name."""
-        return self.new_link(ComponentAddress(self.network, user), user)
+        return self.new_link(self.address_of(user), user)
+
+    def address_of(self, name: str) -> ComponentAddress:
+        """Return a client's address outside the control plane's hosts. A program that starts again has the same one."""
+        if name not in self._client_addresses:
+            self._client_addresses[name] = ComponentAddress(self.network, name)
+        return self._client_addresses[name]
+
+    def _shared_link(self, user: str) -> NetworkLink:
+        return next((each for each in self.links if each.host == user and not each.is_closed), None) or self.link(user)
 
     def request_route(self) -> str:
         """Return the network hops of the request being handled, as ``Cluster.follow`` displays them."""
@@ -326,8 +349,16 @@ class HAControlPlane:
 
     def send(self, request: Request) -> None:
         """Send a request over its user's connection and ignore the response."""
-        link = next((each for each in self.links if each.host == request.user), None) or self.link(request.user)
-        link.send(request)
+        self._shared_link(request.user).send(request)
+
+    def interpose(self, requests: Sequence[Request]) -> None:
+        """Send requests one after another. The requests of users' programs and HTTP clients wait for them."""
+        self.interposed_writes.send(requests)
+
+    @property
+    def is_interposing(self) -> bool:
+        """Whether requests have to wait for those of ``interpose``."""
+        return not self.interposed_writes.is_done
 
     def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it on the hosts that are up."""

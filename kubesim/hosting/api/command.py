@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 
 from kubesim.api import meta
 from kubesim.api.problems import Problem
@@ -44,13 +45,13 @@ class CommandOperator(ExternalProgram):
     ) -> None:  # fmt: skip
         super().__init__(supervisor, supervisor.unused_name(name, "operator"), command, timeout, patience)
         self.supervisor = supervisor
-        app = application(supervisor, surroundings.authorizer(supervisor.plane.apiserver, self))
+        app = application(supervisor, self, surroundings)
         endpoint = Endpoint(uses_tls=True, namespace=surroundings.namespace)
         self.gateway = Gateway(app, endpoint, self.name, SteppedLoop(real_seconds, self.wakeup.set), HeldRequests(supervisor, self))
         self.gateway.held.is_exempt = lambda: self.traffic.webhook_count > 0
         self._sandbox = Sandbox(surroundings, endpoint, self)
         self.traffic = RequestMiddleware(self.gateway, supervisor.progress)
-        self.webhooks = ProgramWebhooks(self.gateway, self)
+        self.webhooks = ProgramWebhooks(supervisor.plane.apiserver, self.gateway, self)
         self.on_close = ExitStack()
         self._env = env
         self._leases = HeldLeases(supervisor.plane)
@@ -105,7 +106,11 @@ class CommandOperator(ExternalProgram):
         if self.traffic.completion_callbacks is None:
             super().kill()
         else:  # a fault crashes the program during one of its writes; keep it alive until its own webhooks have admitted that write
-            self.traffic.completion_callbacks.append(super().kill)
+            self.traffic.completion_callbacks.append(partial(self._kill_start, self.start_count))
+
+    def _kill_start(self, start_count: int) -> None:
+        if self.start_count == start_count:  # on several control planes, a write can outlast the time until the restart
+            super().kill()
 
     def close(self) -> None:
         super().kill()

@@ -2,18 +2,22 @@
 
 Only a cluster that is served over HTTP, as by ``kubesim serve``, stores these roles from its start. In a test's cluster, creating them
 would lengthen each run, and they would fill the lists in which the test looks for its operator's own roles. So the RBAC authorizer asks
-``default_rules``, and ``store_cluster_role`` stores a role only when a program gets it by name.
+``default_rules``, and ``missing_role_requests`` stores a role only when a program gets it by name.
 
 ``server.peek`` and ``peek_all`` read the stored objects directly, without a request.
 """
 
+from collections.abc import Iterator
+
 from kubesim.api import meta
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import create
+from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.auth.policy import USER, default_objects
 from kubesim.server.apiserver.auth.rbac import CLUSTER_ROLES
 from kubesim.types import Object
+
+CLUSTER_ROLE_PATH = "/apis/rbac.authorization.k8s.io/v1/clusterroles/"
 
 
 def default_rules(server: ApiServer, reference: Object, namespace: str) -> list[Object] | None:
@@ -27,9 +31,10 @@ def default_rules(server: ApiServer, reference: Object, namespace: str) -> list[
     return [rule for role in roles for rule in role.get("rules") or ()] if roles else None
 
 
-def store_cluster_role(server: ApiServer, name: str) -> None:
-    """If ``name`` is a default ClusterRole that is not stored, store it and the roles that it aggregates."""
-    if server.peek(CLUSTER_ROLES, "", name) is not None:
+def missing_role_requests(server: ApiServer, path: str) -> Iterator[Request]:
+    """If a URL's path names a default ClusterRole that is not stored, yield the creates of it and of the roles that it aggregates."""
+    name = path.removeprefix(CLUSTER_ROLE_PATH)
+    if name == path or server.peek(CLUSTER_ROLES, "", name) is not None:
         return
     for role in _with_aggregated_roles(server, name):
         if server.peek(CLUSTER_ROLES, "", meta.name_of(role)) is None:
@@ -37,7 +42,7 @@ def store_cluster_role(server: ApiServer, name: str) -> None:
             rules = default_rules(server, {"kind": "ClusterRole", "name": meta.name_of(role)}, "")
             request = create(CLUSTER_ROLES, "", role | {"rules": rules})
             request.user = USER  # "system:apiserver"
-            server.call(request)
+            yield request
 
 
 def _defaults(server: ApiServer, kind: str) -> dict[str, Object]:

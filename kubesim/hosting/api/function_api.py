@@ -63,8 +63,6 @@ class FunctionApi:
 
     def _start(self) -> "Gateway":
         name = self._process.name
-        if self._supervisor.plane.hosts is not None:  # the control plane runs on several simulated hosts
-            raise ProcessError(f"{name}: HTTP clients need a Cluster without control_planes or etcd_members; use the cluster's methods")
         try:
             from kubesim.hosting.api.gateway import Gateway, application
             from kubesim.hosting.api.held_requests import HeldRequests
@@ -76,7 +74,7 @@ class FunctionApi:
         held = HeldRequests(self._supervisor, self._process)
         held.is_exempt = self._is_inside_outside_lock
         # ``is_open`` makes it serve requests at once
-        gateway = Gateway(application(self._supervisor), self._endpoint, name, loop, held, is_open=True)
+        gateway = Gateway(application(self._supervisor, self._process), self._endpoint, name, loop, held, is_open=True)
         self._resources.callback(gateway.close)
         self._process.servers.append(loop)
         self._resources.callback(self._process.servers.remove, loop)

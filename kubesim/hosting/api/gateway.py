@@ -13,12 +13,13 @@ from uvicorn.server import ServerState
 
 from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.server import ApiServer
-from kubesim.hosting.api.default_roles import store_cluster_role
+from kubesim.hosting.api.default_roles import missing_role_requests
 from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.api.held_requests import HeldRequests
-from kubesim.hosting.api.surroundings import AccountRbac
+from kubesim.hosting.api.quorum_front import FrontApp, ProgramFront
+from kubesim.hosting.api.surroundings import Surroundings
 from kubesim.hosting.cluster.supervisor import Supervisor
-from kubesim.hosting.contract import call_site
+from kubesim.hosting.contract import Program, call_site
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.hosting.threads.variables import LOOPBACK
 from kubesim.server.apiserver.app import App, Receive, Scope, Send
@@ -32,29 +33,31 @@ from kubesim.server.apiserver.protocol import Protocol, configuration
 from kubesim.server.apiserver.responses import DroppedConnection
 
 KEEP_ALIVE_SECONDS = 10**8  # in effect, idle connections are never closed
-CLUSTER_ROLE_PATH = "/apis/rbac.authorization.k8s.io/v1/clusterroles/"
 
 
 class _AppWithDefaultRoles(App):
     """An HTTP API in which a request for a default ClusterRole finds that role."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["path"].startswith(CLUSTER_ROLE_PATH):
-            store_cluster_role(self.server, scope["path"].removeprefix(CLUSTER_ROLE_PATH))
+        for request in missing_role_requests(self.server, scope["path"]):
+            self.server.call(request)
         await super().__call__(scope, receive, send)
 
 
-def application(supervisor: Supervisor, rbac: AccountRbac | None = None) -> App:
-    """Build the HTTP API of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
-    server = supervisor.plane.apiserver
-    if not isinstance(server, ApiServer):
-        raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
+def application(supervisor: Supervisor, program: Program, surroundings: Surroundings | None = None) -> App:
+    """Build a program's HTTP API, in a cluster that is not served yet. With ``surroundings``, its roles apply."""
+    shared = supervisor.plane.apiserver
+    server = shared if isinstance(shared, ApiServer) else ProgramFront(supervisor, program)
+    rbac = None if surroundings is None else surroundings.authorizer(server, program)
+    if rbac is not None and server is not shared:
+        rbac.watch_other_servers()
     routes = Routes(server.release)
     # These two objects attach themselves, and then keep ``routes`` up to date with the custom resources and the API groups.
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
     authenticator = Authenticator({}, anonymous=False)
-    app = _AppWithDefaultRoles(server, wake=lambda: None, routes=routes, authenticator=authenticator, authorizer=rbac or AlwaysAllow())
+    app_class: type[App] = _AppWithDefaultRoles if server is shared else FrontApp
+    app = app_class(server, wake=lambda: None, routes=routes, authenticator=authenticator, authorizer=rbac or AlwaysAllow())
     if rbac is not None:
         app.on_forbidden = rbac.on_forbidden
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
@@ -71,6 +74,7 @@ class Gateway:
     Attributes:
         ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
         waiting: The requests from those ports, each as (sort key, the event that lets it proceed).
+        front: The program's own front server if the control plane has several hosts, and otherwise None.
         held: The requests that wait for the end of an outage.
         open_count: The number of requests in progress, not counting those from ``ordered_ports``.
         is_open: Whether the gateway accepts requests. While it is false, a request's connection is aborted.
@@ -83,6 +87,7 @@ class Gateway:
         self.endpoint = endpoint
         self.loop = loop
         self.held = held
+        self.front = app.server if isinstance(app.server, ProgramFront) else None
         self.is_open = is_open
         self.ordered_ports: set[int] = set()
         self.open_count = 0
@@ -159,6 +164,8 @@ class Gateway:
         self.is_open = False
         self.held.drop()
         self.release()
+        if self.front is not None:
+            self.front.close()
         self._server.result().close()
         self.loop.end_tasks()
         self.loop.close()

@@ -130,6 +130,8 @@ class RequestMiddleware(Traffic):
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
         method, is_lease = scope.get("method", "GET"), scope["path"].startswith("/apis/coordination.k8s.io/")
         self.count += 1
+        if self._gateway.front is not None:
+            self.first_count += 1  # a start waits for the first request with the clock paused, and here even discovery takes time
         if not is_lease:
             self._count_if_distinct(method, scope["path"])
         is_watch = scope["type"] == "http" and b"watch=" in scope["query_string"]

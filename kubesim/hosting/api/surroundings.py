@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from kubesim.api.cel.authorizer import Decision
 from kubesim.apiserver.server import ApiServer
-from kubesim.cluster.api_client import ApiClient
 from kubesim.hosting.api.default_roles import default_rules
 from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.contract import Program
@@ -61,10 +60,8 @@ class Surroundings:
         """Return the environment variables for a program that cannot read the files at their usual path."""
         return {"POD_NAMESPACE": self.namespace, "KUBESIM_SERVICE_ACCOUNT_DIR": str(secrets / ACCOUNT_FOLDER)}
 
-    def authorizer(self, server: ApiClient, program: Program) -> "AccountRbac | None":
+    def authorizer(self, server: ApiServer, program: Program) -> "AccountRbac | None":
         """Return what checks the program's requests, or None if no binding names its ServiceAccount."""
-        if not isinstance(server, ApiServer):  # several control planes, on which no operator can be served
-            return None
         bindings = (each for resource in BINDINGS for each in server.peek_all(resource))
         subjects = (
             {"namespace": each["metadata"].get("namespace"), **subject} for each in bindings for subject in each.get("subjects") or ()

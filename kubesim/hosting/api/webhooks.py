@@ -16,7 +16,7 @@ from kubesim.api.problems import Problem
 from kubesim.apiserver.dynamic.simulated import ADDRESS
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
-from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.api_client import ApiClient
 from kubesim.hosting.api.gateway import Gateway
 from kubesim.hosting.contract import SILENT_WEBHOOK
 from kubesim.hosting.external.program import ExternalProgram
@@ -31,12 +31,12 @@ CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # controller-runtime's d
 WEBHOOK_CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
 
 
-def configured_webhooks(server: ApiServer) -> Iterator[OutboundRequest]:
+def configured_webhooks(server: ApiClient) -> Iterator[OutboundRequest]:
     """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
     return (request for _, request in _named_webhooks(server))
 
 
-def _named_webhooks(server: ApiServer) -> Iterator[tuple[str, OutboundRequest]]:
+def _named_webhooks(server: ApiClient) -> Iterator[tuple[str, OutboundRequest]]:
     """Yield the ``configured_webhooks`` with their names. A conversion webhook has that of its CRD."""
     configurations = (each for resource in WEBHOOK_CONFIGURATIONS for each in server.peek_all(resource))
     clients = [(hook["name"], hook["clientConfig"]) for each in configurations for hook in each.get("webhooks") or ()]
@@ -49,7 +49,7 @@ def _named_webhooks(server: ApiServer) -> Iterator[tuple[str, OutboundRequest]]:
             yield name, request
 
 
-def silent_webhook_problems(server: ApiServer, operator_name: str, listens_on: Callable[[int], bool]) -> Iterator[Problem]:
+def silent_webhook_problems(server: ApiClient, operator_name: str, listens_on: Callable[[int], bool]) -> Iterator[Problem]:
     """Yield a warning for each webhook that leads to a local port on which neither this operator nor a command has listened."""
     for name, request in _named_webhooks(server):
         port = local_port(server, request)
@@ -58,7 +58,7 @@ def silent_webhook_problems(server: ApiServer, operator_name: str, listens_on: C
             yield Problem(operator_name, f"{message}; start its webhook server, or leave the webhook out", label=name, code=SILENT_WEBHOOK)
 
 
-def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
+def local_port(server: ApiClient, request: OutboundRequest) -> int | None:
     """The port on this machine that a call is meant for; None if it is for another machine."""
     if request.service is None:
         url = urlsplit(request.url)
@@ -76,7 +76,7 @@ def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
     return _named_port(server, namespace, target) if isinstance(target, str) else target
 
 
-def _named_port(server: ApiServer, namespace: str, name: str) -> int:
+def _named_port(server: ApiClient, namespace: str, name: str) -> int:
     for deployment in server.peek_all("deployments.apps", namespace):
         for container in deployment["spec"]["template"]["spec"]["containers"]:
             for port in container.get("ports") or ():
@@ -88,13 +88,15 @@ def _named_port(server: ApiServer, namespace: str, name: str) -> int:
 class ProgramWebhooks(OutboundInterceptor):
     """The apiserver's webhook client for the calls that lead to a port of the program."""
 
-    def __init__(self, gateway: Gateway, operator: ExternalProgram) -> None:
-        super().__init__(gateway.app.server)
+    def __init__(self, server: ApiClient, gateway: Gateway, operator: ExternalProgram) -> None:
+        super().__init__(server)
         self._gateway = gateway
         self._operator = operator
         # A webhook that leads to simulated Pods gets no answer, because they run no code. ``programs`` lists predicates for the calls that
         # a real program serves instead.
         self.functions.simulated.programs.append(self.serves)
+        if gateway.front is not None:
+            gateway.front.serve_webhooks(self.serves)
 
     def serves(self, request: OutboundRequest) -> bool:
         """Whether a call is for the program, also while that is down."""

@@ -101,6 +101,8 @@ class Connection:
         """Send a request and return its response or error. Return None if the connection is paused or closed before one arrives."""
         responses: list[Any] = []
         if self.is_remote:
+            if self.plane.is_interposing:
+                self.plane.wait(lambda: not self.plane.is_interposing)
             self._client.send_once(request, responses.append)
             self.plane.wait(lambda: bool(responses) or self.is_closed)
         elif not self._client.is_halted:  # an in-process client is halted while it is paused or disconnected

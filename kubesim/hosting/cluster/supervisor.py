@@ -164,10 +164,12 @@ class Supervisor(Simulation):
         """
         resource = self.plane.apiserver.registry.by_name.get(attempt.resource)
         namespace = attempt.namespace if resource is not None and resource.namespaced else ""
+        patches = []
         for value in ("true", None):
             body = {"metadata": {"labels": {CONCURRENT_WRITE_LABEL: value}}}
             options = {"patchType": "merge", "skipsWebhooks": True}
-            self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, options=options, user="fault"))
+            patches.append(Request("patch", attempt.resource, namespace, attempt.name, body, options=options, user="fault"))
+        self.plane.interpose(patches)
 
     def hang_hint(self) -> str:
         for definition in self.plane.apiserver.peek_all(DEFINITIONS):

@@ -36,6 +36,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.app import App
 
 WEBHOOK_POLL_SECONDS = 0.005
+FIRST_REQUESTS_NS_MAX = SECOND
 
 
 def _call_site(is_own_module: Callable[[str], bool]) -> CallSite:
@@ -56,7 +57,7 @@ class KopfOperator(MonitoredProgram):
         super().__init__(supervisor, supervisor.unused_name(name, "operator"), timeout)
         self.supervisor = supervisor
         check_kopf()
-        app = app or application(supervisor, surroundings.authorizer(supervisor.plane.apiserver, self))
+        app = app or application(supervisor, self, surroundings)
         self._surroundings = surroundings
         self.runtime: KopfRuntime | None = None
         self.on_full_pool: Callable[[Problem], object] = lambda problem: None
@@ -70,7 +71,7 @@ class KopfOperator(MonitoredProgram):
             self.gateway = Gateway(app, endpoint, self.name, SteppedLoop(self._clock, self.wakeup.set), HeldRequests(supervisor, self))
             self.gateway.held.is_exempt = lambda: self._is_awaited_by_test() or self._may_lock_out_another_program()
             resources.callback(self.gateway.close)
-            self._webhooks = OperatorWebhooks(app.server, self)
+            self._webhooks = OperatorWebhooks(supervisor.plane.apiserver, self)
             resources.callback(self._webhooks.close)
             self._resources = resources.pop_all()
 
@@ -94,6 +95,8 @@ class KopfOperator(MonitoredProgram):
 
     def _has_start_deadline(self, runtime: KopfRuntime) -> bool:
         """Whether the operator is still starting, and no outage holds it up."""
+        if self.gateway.front is not None and self.gateway.front.has_outage:
+            return False
         return not runtime.ready.is_set() and self.gateway.held.until_ns() <= self.kernel.now_ns
 
     def _clock(self) -> float:
@@ -134,6 +137,15 @@ class KopfOperator(MonitoredProgram):
         self.wakeup.set()
         if not self.kernel.is_running:  # let the operator open its watches before the caller continues
             self.kernel.run_due(self.kernel.now_ns)
+            if self.start_count == 1:
+                self._await_first_requests()
+
+    def _await_first_requests(self) -> None:
+        """Run the cluster while the operator's first requests cross the simulated network, but not through an outage."""
+        kernel, front = self.kernel, self.gateway.front
+        deadline_ns = kernel.now_ns + FIRST_REQUESTS_NS_MAX
+        while front is not None and front.open_count and 0 <= kernel.next_time() <= deadline_ns:
+            kernel.run_due(kernel.next_time())
 
     def _on_output(self, text: str, level: int) -> None:
         for line in text.splitlines():
@@ -208,7 +220,7 @@ class KopfOperator(MonitoredProgram):
 
     def problems(self) -> list[Problem]:
         ports = {*self._ports, *(self.runtime.listeners if self.runtime else ())}
-        return [*super().problems(), *silent_webhook_problems(self.gateway.app.server, self.name, ports.__contains__)]
+        return [*super().problems(), *silent_webhook_problems(self.supervisor.plane.apiserver, self.name, ports.__contains__)]
 
     def terminate(self) -> None:
         super().terminate()

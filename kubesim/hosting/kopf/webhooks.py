@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
-from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.api_client import ApiClient
 from kubesim.hosting.api.webhooks import call_webhook
 from kubesim.hosting.kopf.runtime import KopfRuntime
 from kubesim.hosting.threads.process_loop import ProcessLoop
@@ -27,10 +27,12 @@ if TYPE_CHECKING:
 class OperatorWebhooks(OutboundInterceptor):
     """Handles the webhook calls that are addressed to a port of the operator. All others are passed on to ``next_client``."""
 
-    def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
+    def __init__(self, server: ApiClient, operator: "KopfOperator") -> None:
         super().__init__(server)
         self._operator = operator
         self.call_count = 0  # the calls that wait for a reply
+        if operator.gateway.front is not None:
+            operator.gateway.front.serve_webhooks(lambda request: self._operator_port(request) is not None)
 
     def _operator_port(self, request: OutboundRequest) -> int | None:
         """Return the port of the operator that ``request`` is addressed to, or None."""

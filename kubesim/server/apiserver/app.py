@@ -293,7 +293,8 @@ class App:
             return DroppedConnection(scope.get("kubesim.abort"))
         if fault_effects.error is not None:
             raise fault_effects.error
-        call.stale_read_revision = fault_effects.stale_read_revision  # the revision that a stale read sees, or 0
+        # The revision that a stale read sees, or 0. A server with a replica may lag even more than the fault asks for.
+        call.stale_read_revision = min(fault_effects.stale_read_revision, self.server.store.revision)
         try:
             outcome = await self._handle(call)
         except ApiError as error:

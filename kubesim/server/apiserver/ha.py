@@ -1,7 +1,8 @@
-"""``kubesim serve --control-planes N``: the HTTP server in front of a control plane on simulated hosts.
+"""The HTTP server in front of a control plane on simulated hosts.
 
 The HTTP server outlives every host, so it is none of their apiservers. It sends each write through the simulated load balancer, where it
-takes virtual time and meets the faults. Reads and watches come from a replica of what etcd has committed.
+takes virtual time and meets the faults. For ``kubesim serve --control-planes N``, reads and watches come from a replica of what etcd has
+committed. A program in a ``Cluster`` has its own front server, ``hosting/api/quorum_front.py``, which follows one apiserver.
 """
 
 import asyncio
@@ -10,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from kubesim.apiserver.driver import Done, Hops
+from kubesim.apiserver.outbound import OutboundClient
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request, Suspended
 from kubesim.apiserver.server import ApiServer
@@ -26,7 +28,6 @@ from kubesim.server.apiserver.health import ETCD_CHECKS
 from kubesim.server.apiserver.storage.remote import ReplicaServer
 
 CLIENT = "kubesim-serve"  # the HTTP server's address on the simulated network
-ALL_KEYS = (b"\0", b"\0")
 
 
 class ServedPlane(HAControlPlane):
@@ -38,13 +39,11 @@ class ServedPlane(HAControlPlane):
     def __init__(self, config: ClusterConfig, flags: Flags, server_options: dict[str, Any]) -> None:
         self._flags, self._server_options = flags, server_options
         self.on_controllers: Callable[[Sequence[Any]], object] = lambda controllers: None
-        self.front: FrontServer | None = None
         super().__init__(config, audit=[])
 
     def _make_server(self, replica: Replica, name: str) -> ApiServer:
         server = ApiServer(self.kernel, replica, name=name, bootstrap=False, audit=self.audit, **self._server_options)
         server.admission.disabled = self._flags.disabled_plugins()
-        server.outbound_client = self.front.outbound_client if self.front else self.outbound_client
         server.api_services.reports_backends = False  # only the front server knows when it can forward and list their resources
         # In managedFields, the writes of every controller appear under the name of the controller manager.
         server.fields.managers.update(dict.fromkeys(controller_names(), "kube-controller-manager"))
@@ -58,29 +57,68 @@ class ServedPlane(HAControlPlane):
         self.on_controllers([worker.controller for worker in manager.workers])
         return manager
 
-    def share_outbound_client(self) -> None:
-        """Let the running apiservers call webhooks with the front server's client. Those that start later get it too."""
-        for process in self.apiservers.values():
-            if process.server is not None and self.front is not None:
-                process.server.outbound_client = self.front.outbound_client
-
 
 class FrontServer(ReplicaServer):
-    """The ``ApiServer`` that the HTTP handlers use. It stores nothing itself. Its creator must set ``clock`` before it serves."""
+    """An ``ApiServer`` for HTTP handlers, which stores nothing itself. It sends requests over ``link``, and has a replica of etcd."""
 
-    def __init__(self, plane: ServedPlane, **options: Any) -> None:
+    def __init__(self, plane: HAControlPlane, link: NetworkLink, **options: Any) -> None:
         self._plane = plane
-        self._link = plane.link(CLIENT)
-        self._waits: set[asyncio.Task[bool]] = set()
-        self.clock: Clock
+        self._link = link
+        committed = plane.store
         replica = Replica(forward=lambda request: None)  # the hosts' apiservers compact etcd
-        replica.fill(plane.store.range(*ALL_KEYS).kvs, plane.store.revision)
-        super().__init__(plane.kernel, replica, name=CLIENT, bootstrap=False, **options)
-        self.outbound_client = plane.outbound_client
-        plane.front = self
-        plane.audit.append(lambda *write: self.catch_up())
+        replica.store.load(committed.dump(), committed.revision, committed.compact_revision)
+        shared_client = self.outbound_client
+        super().__init__(plane.kernel, replica, name=link.host, bootstrap=False, **options)
+        self.outbound_client = shared_client  # the base class has made a new one
         self._poll()
         self.custom_resources.start()
+
+    @property
+    def outbound_client(self) -> OutboundClient:
+        """The client with which all apiservers of the control plane call webhooks."""
+        return self._plane.apiserver.outbound_client
+
+    @outbound_client.setter
+    def outbound_client(self, client: OutboundClient) -> None:
+        self._plane.apiserver.outbound_client = client
+
+    def catch_up(self) -> None:
+        """Take the changes that etcd has committed since the last call."""
+        raise NotImplementedError
+
+    def failing_checks(self) -> dict[str, str]:
+        """Return the health checks that an outage of the whole control plane fails now, each with its reason."""
+        if not self._plane.has_quorum:
+            return dict.fromkeys(ETCD_CHECKS, "etcd has no quorum")
+        if not self._plane.has_running_apiserver:
+            return {"ping": "no apiserver runs"}
+        if not any(balancer.is_running for balancer in self._plane.balancers):
+            return {"ping": "no load balancer runs"}
+        return {}
+
+    def _poll(self) -> None:
+        """Catch up with the changes that no apiserver makes, such as the expiry of Events, before etcd compacts them."""
+        self.catch_up()
+        self._poll_timer = self.kernel.after(MINUTE, self._poll, priority=PRIORITY_BACKGROUND)
+
+    def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
+        """Send a request to the control plane once. ``done`` gets the response, or 503 or 504 if there is none."""
+
+        def on_response(outcome: Any) -> None:
+            self.catch_up()
+            done(outcome)
+
+        self._plane.interposed_writes.when_done(partial(self._link.send_once, request, on_response))
+
+
+class ServedFront(FrontServer):
+    """The front server of ``kubesim serve``, for all its clients. Its creator must set ``clock`` before it serves."""
+
+    def __init__(self, plane: ServedPlane, **options: Any) -> None:
+        self._waits: set[asyncio.Task[bool]] = set()
+        self.clock: Clock
+        super().__init__(plane, plane.link(CLIENT), **options)
+        plane.audit.append(lambda *write: self.catch_up())
 
     def catch_up(self) -> None:
         """Copy the changes that etcd has committed into the replica."""
@@ -96,36 +134,12 @@ class FrontServer(ReplicaServer):
             self.clock.wake()
             await asyncio.sleep(0)  # lets the reflectors apply the changes
 
-    def failing_checks(self) -> dict[str, str]:
-        """Return the health checks that an outage of the whole control plane fails now, each with its reason."""
-        if not self._plane.has_quorum:
-            return dict.fromkeys(ETCD_CHECKS, "etcd has no quorum")
-        if not self._plane.has_running_apiserver:
-            return {"ping": "no apiserver runs"}
-        if not any(balancer.is_running for balancer in self._plane.balancers):
-            return {"ping": "no load balancer runs"}
-        return {}
-
-    def _poll(self) -> None:
-        """Catch up with the changes that no apiserver makes, such as the expiry of Events, before etcd compacts them."""
-        self.catch_up()
-        self.kernel.after(MINUTE, self._poll, priority=PRIORITY_BACKGROUND)
-
     def call(self, request: Request) -> Any:
         """Serve a read from the replica while the control plane is up. Raises ApiError, or Suspended for any other request."""
         if self._plane.is_serving and self.can_serve_from_replica(request):
             self.catch_up()
             return super().call(request)
         raise Suspended(partial(self._submit_and_wait, request))
-
-    def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
-        """Send a request to the control plane once. ``done`` gets the response, or 503 or 504 if there is none."""
-
-        def on_response(outcome: Any) -> None:
-            self.catch_up()
-            done(outcome)
-
-        self._link.send_once(request, on_response)
 
     def _submit_and_wait(self, request: Request, done: Done) -> None:
         """Send a request. A paused clock moves until the response has arrived, since the request would otherwise wait forever."""
@@ -136,6 +150,8 @@ class FrontServer(ReplicaServer):
             done(outcome)
 
         self.submit(request, on_response)
+        if self.kernel.is_running:  # the request is a hosted program's, which is served inside an event and waits for the test's clock
+            return
         timeout_ns = self._link.settings.send_once_timeout_ns
         wait = asyncio.get_running_loop().create_task(self.clock.advance(timeout_ns, until=lambda: bool(responses)))
         self._waits.add(wait)

@@ -48,7 +48,7 @@ from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.flow_control import FlowSchemaStatus
-from kubesim.server.apiserver.ha import FrontServer, ServedPlane
+from kubesim.server.apiserver.ha import ServedFront
 from kubesim.server.apiserver.listener import BACKLOG, Listener, bound_socket
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
@@ -199,8 +199,6 @@ class Process:
         client = self._outbound = server.outbound_client = HttpOutboundClient(server, self.clock.wake, client_certificate, pod_functions)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)  # addresses that exist only in the simulation
         client.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
-        if isinstance(self._plane, ServedPlane):
-            self._plane.share_outbound_client()
 
     def _start_app(
         self, server: ApiServer, authorizer: Authorizer, kubelets: Kubelets | None, tokens: dict[str, User], policy: Policy | None
@@ -221,7 +219,7 @@ class Process:
         app = self.app = App(server, self.clock.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
-        if isinstance(server, FrontServer):
+        if isinstance(server, ServedFront):
             app.refresh = server.refresh
             app.failing_host_checks = server.failing_checks
         if flags.for_envtest:

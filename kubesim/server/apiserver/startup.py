@@ -39,7 +39,7 @@ from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_boot
 from kubesim.server.apiserver.clock import Clock
 from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
 from kubesim.server.apiserver.flags import Flags
-from kubesim.server.apiserver.ha import FrontServer, ServedPlane
+from kubesim.server.apiserver.ha import ServedFront, ServedPlane
 from kubesim.server.apiserver.identity import IdentityLease
 from kubesim.server.apiserver.storage.journal import SavedState
 from kubesim.server.apiserver.storage.remote import ExternalEtcd, RemoteServer
@@ -111,7 +111,7 @@ class Startup:
         flags, options = self.flags, self._server_options(config)
         config = replace(config, start_ns=self._boot_time_ns())
         plane = ServedPlane(config, flags, options)
-        kernel, server = plane.kernel, FrontServer(plane, **options)
+        kernel, server = plane.kernel, ServedFront(plane, **options)
         authorizer = self._start_authorization(server)
         plane.on_controllers = lambda controllers: self._give_credentials(controllers, authorizer)
         plane.kubelets.on_warning.append(_print_warning)

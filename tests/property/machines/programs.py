@@ -131,6 +131,15 @@ class KopfOperator(Sites):
         self.cluster.add_operator(declare_handlers)
 
 
+class KopfOnStackedEtcd(KopfOperator):
+    control_planes = 3
+
+
+class KopfOnExternalEtcd(KopfOperator):
+    control_planes = 2
+    cluster_options = {"etcd_members": 3}  # noqa: RUF012
+
+
 def sign(quorum, name):
     """Add three entries to a shared list, each once, whichever responses are lost."""
     etcd = quorum.client()

@@ -23,6 +23,8 @@ EXAMPLE_COUNTS = {
     programs.LoadBalancers: 10,
     programs.SpawnedClient: 10,
     programs.KopfOperator: 10,
+    programs.KopfOnStackedEtcd: 4,
+    programs.KopfOnExternalEtcd: 4,
     programs.EtcdClients: 40,
 }
 

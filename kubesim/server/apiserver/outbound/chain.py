@@ -6,7 +6,7 @@
 from typing import Any
 
 from kubesim.apiserver.outbound import FunctionWebhooks, OutboundClient, OutboundRequest
-from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.api_client import ApiClient
 
 
 class OutboundInterceptor:
@@ -16,7 +16,7 @@ class OutboundInterceptor:
     define are also looked up there.
     """
 
-    def __init__(self, server: ApiServer) -> None:
+    def __init__(self, server: ApiClient) -> None:
         self.next_client: OutboundClient = server.outbound_client
         self._server: Any = server
         self._server.outbound_client = self

@@ -1,0 +1,235 @@
+"""The HTTP API of one program on a control plane of several hosts.
+
+The program has its own connection through the load balancer, and so talks to one apiserver at a time:
+
+- Each HTTP request begins with a round trip to that apiserver. So even discovery and a 403 take time, and fail during a partition.
+- Gets, lists and writes are then sent to that apiserver once. If the connection is lost, a write may still have been committed.
+- Watches, routes and roles come from the front server's replica, which advances only to revisions that the apiserver has reported over
+  the connection. The end of the connection breaks the watches.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from kubesim._core.store.records import Change
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.custom_resources import USER as APISERVER_USER
+from kubesim.apiserver.driver import Done, Hops
+from kubesim.apiserver.outbound import OutboundRequest
+from kubesim.apiserver.process import REVISIONS, SYNC
+from kubesim.apiserver.requests import Request, Suspended
+from kubesim.apiserver.server import ApiServer
+from kubesim.client.network_link import LinkSettings
+from kubesim.client.program_link import ProgramLink
+from kubesim.cluster.ha import HAControlPlane
+from kubesim.hosting.api.default_roles import missing_role_requests
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.contract import Program
+from kubesim.kernel.time import MINUTE
+from kubesim.server.apiserver.app import App, Receive, Scope, Send
+from kubesim.server.apiserver.call import Call
+from kubesim.server.apiserver.exec.streams import SUBRESOURCES
+from kubesim.server.apiserver.ha import FrontServer
+from kubesim.server.apiserver.responses import DroppedConnection
+from kubesim.types import Object
+
+LINK_SETTINGS = LinkSettings(send_once_timeout_ns=MINUTE)  # kube-apiserver's --request-timeout, which outlasts any webhook
+OUTAGE_CODES = (503, 504)
+
+
+class ProgramFront(FrontServer):
+    """The ``ApiServer`` behind the HTTP API of ``program``, until ``close``.
+
+    Attributes:
+        address: The program's address on the simulated network.
+        has_outage: Whether a request or the connection has failed, and nothing has shown since that the control plane works again.
+        open_count: How many requests wait for the apiserver.
+        on_connection_lost: Called when the program's watches and streams must break.
+    """
+
+    def __init__(self, supervisor: Supervisor, program: Program) -> None:
+        plane = supervisor.plane
+        assert isinstance(plane, HAControlPlane)
+        self.address = f"{program.name}/http"
+        self.has_outage = False
+        self.open_count = 0
+        self.on_connection_lost: Callable[[], object] = lambda: None
+        self._supervisor = supervisor
+        self._program = program
+        self._is_closed = False
+        self._unreported: deque[Change] = deque()  # what etcd has committed, and the program's apiserver has yet to report
+        link = plane.new_link(plane.address_of(self.address), program.name, settings=LINK_SETTINGS, link_class=ProgramLink)
+        assert isinstance(link, ProgramLink)
+        self.link = link
+        self.link.on_connection_lost = self._on_connection_lost
+        config = plane.config
+        super().__init__(plane, self.link, kinds=config.kinds, release=config.release, debug=config.debug)
+        self.api_services.reports_backends = False
+        self.api_services.start()
+        self.link.subscribe(REVISIONS, self)
+
+    # -- the replica
+
+    def catch_up(self) -> None:
+        """Keep the changes that etcd has committed, since it may compact them before a partition ends."""
+        committed = self._plane.store
+        last_revision = self._unreported[-1].mod_revision if self._unreported else self.store.revision
+        if committed.revision > last_revision:
+            self._unreported.extend(committed.changes(last_revision))
+
+    def _advance_to(self, revision: int) -> None:
+        self.catch_up()
+        changes = []
+        while self._unreported and self._unreported[0].mod_revision <= revision:
+            changes.append(self._unreported.popleft())
+        # Faults choose the revisions of stale reads from etcd's history, so the replica keeps at least as much.
+        compact_revision = min(self._plane.store.compact_revision, self.store.revision)
+        if compact_revision > self.store.compact_revision:
+            self.store.compact(compact_revision)
+        if changes:
+            self.store.replicate(changes)
+
+    def on_list(self, items: object, revision: int) -> None:
+        """Take the first revision that an apiserver reports."""
+        self.on_events([revision])
+
+    def on_events(self, revisions: Any) -> None:
+        """Take the revisions that the apiserver has reached. Without a quorum there are none."""
+        if not self._is_closed:
+            self._advance_to(revisions[-1])
+            self._end_outage()
+
+    # -- requests
+
+    async def connect(self, needs_quorum: bool) -> None:
+        """Make a round trip to the apiserver, after which the replica has what the apiserver has. Raises ApiError 503."""
+        options = {"revision": self.store.revision, "needsQuorum": needs_quorum}
+        outcome = await self.response_to(Request(SYNC, REVISIONS, options=options))
+        if isinstance(outcome, ApiError):
+            raise ApiError(503, "ServiceUnavailable", f"no apiserver is available: {outcome.message}")
+
+    async def response_to(self, request: Request) -> Any:
+        """Send a request, and return the response or the ApiError."""
+        response: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self._send(request, response.set_result)
+        return await response
+
+    def call(self, request: Request) -> Any:
+        """Raise Suspended, so that the request goes to the apiserver. Only a list of a past revision, as for a fault, is served here."""
+        version = str(request.options.get("resourceVersion"))
+        is_exact = request.verb == "list" and request.options.get("resourceVersionMatch") == "Exact"
+        if is_exact and version.isdecimal() and int(version) <= self.store.revision:
+            return ApiServer.call(self, request)
+        raise Suspended(partial(self._send, request))
+
+    def get(self, resource: str, namespace: str, name: str) -> Object:
+        """Read an object from the replica, for a handler that cannot wait, such as that of a log. Raises ApiError 404."""
+        obj: Object = ApiServer.call(self, Request("get", resource, namespace, name))
+        return obj
+
+    def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
+        """Send a request of this server itself. Its controllers' writes are dropped, since each host's apiserver makes them."""
+        if request.user != APISERVER_USER and not self._is_closed:
+            super().submit(request, done)
+
+    def _send(self, request: Request, done: Done) -> None:
+        def on_response(outcome: Any) -> None:
+            self.open_count -= 1
+            if self._is_closed:
+                return
+            if isinstance(outcome, ApiError) and outcome.code in OUTAGE_CODES:
+                self._note_outage()
+            elif request.verb != SYNC:
+                self._end_outage()
+            elif not isinstance(outcome, ApiError):
+                self._advance_to(outcome)
+            done(outcome)
+
+        self.open_count += 1
+        super().submit(request, on_response)
+
+    def serve_webhooks(self, serves: Callable[[OutboundRequest], bool]) -> None:
+        """Say which calls of the apiservers go to the program, so that a partition stops them."""
+        self._plane.webhook_servers[self.address] = serves
+
+    # -- outages
+
+    def _on_connection_lost(self) -> None:
+        if not self._is_closed:
+            if not self.has_outage:
+                self._note_outage()
+            self.on_connection_lost()
+
+    def _note_outage(self) -> None:
+        self.has_outage = True
+        self._program.disruption_count += 1  # a correct program may now exit, as when it cannot renew its Lease
+        # Convergence waits for the timers that follow a change, and so for the client's back-off.
+        self._supervisor.progress.note(self.kernel.now_ns)
+
+    def _end_outage(self) -> None:
+        if self.has_outage:
+            self.has_outage = False
+            self._supervisor.progress.note(self.kernel.now_ns)
+            self._program.on_outage_end()
+
+    def close(self) -> None:
+        """Stop following the apiserver, and close the connection."""
+        self._is_closed = True
+        self.kernel.cancel(self._poll_timer)
+        self.api_services.stop()
+        self._plane.webhook_servers.pop(self.address, None)
+        self._plane.interposed_writes.when_done(self.link.close_when_sent)
+
+
+class FrontApp(App):
+    """The HTTP API over a ``ProgramFront``."""
+
+    server: ProgramFront
+
+    def __init__(self, server: ProgramFront, **options: Any) -> None:
+        super().__init__(server, **options)
+        self.failing_host_checks = server.failing_checks
+        self._long_running: dict[Call, DroppedConnection] = {}  # the open watches, logs and execs
+        server.on_connection_lost = self._break_streams
+        server.link.has_http_watch = self._has_watch
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request, if the program's connection reaches an apiserver."""
+        call = self._make_call(scope)
+        connection = DroppedConnection(scope.get("kubesim.abort"))
+        try:
+            await self.server.connect(needs_quorum=_reads_current_state(call))
+        except ApiError as error:
+            if scope["type"] == "http":
+                await self._send(call, self.error_response(call, error), send)
+            else:
+                connection.abort()
+            return
+        for request in missing_role_requests(self.server, scope["path"]):
+            await self.server.response_to(request)
+        if call.target.verb == "watch" or call.target.subresource in SUBRESOURCES:
+            self._long_running[call] = connection
+        try:
+            await super().__call__(scope, receive, send)
+        finally:
+            self._long_running.pop(call, None)
+
+    def _break_streams(self) -> None:
+        streams = self._long_running
+        self._long_running = {}
+        for connection in streams.values():
+            connection.abort()
+
+    def _has_watch(self, resource: str, namespace: str) -> bool:
+        calls = self.streams.values()
+        return any(each.route and each.route.resource == resource and each.target.namespace in ("", namespace) for each in calls)
+
+
+def _reads_current_state(call: Call) -> bool:
+    """Whether a request that the replica serves is a read, which as any other has to wait for etcd."""
+    if call.target.verb == "watch":
+        return call.query.get("resourceVersion", "") in ("", "0") or "sendInitialEvents" in call.query
+    return call.target.subresource in SUBRESOURCES
