@@ -79,6 +79,7 @@ class LeaderElector:
         self.is_running = False
         # While this returns true, every request would fail. Rounds are then skipped, so that the cluster can become idle.
         self.is_stranded: Callable[[], bool] = lambda: False
+        self.is_paused = False  # its process is frozen, so its rounds lead to no failover
         self._client = link
         self._on_started = on_started
         self._on_stopped = on_stopped
@@ -158,7 +159,7 @@ class LeaderElector:
             self._retry_timer.start(self.settings.retry_ns, self._run_round)
             return
         # A simulated cluster counts as idle when only background timers remain. Rounds use one, except during a failover.
-        priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_BACKGROUND
+        priority = PRIORITY_NORMAL if self.is_overdue and not self.is_paused else PRIORITY_BACKGROUND
         self._retry_timer.start(self.settings.retry_ns, self._run_round, priority=priority)
         if self.is_leader and self._observed_lease is not None:
             self._update(self._observed_lease)

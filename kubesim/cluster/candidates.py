@@ -73,6 +73,11 @@ class ElectionCandidate:
         """Whether it holds the Lease."""
         return self.component is not None
 
+    @property
+    def is_working(self) -> bool:
+        """Whether the process runs, and is not paused."""
+        return self.link is not None and not self._is_paused
+
     def start(self) -> None:
         """Start the process, unless it runs."""
         if self.link is not None:
@@ -88,6 +93,7 @@ class ElectionCandidate:
         identity = f"{self.host_name}_{plane.kernel.rng(f'{self._address.name}/{self._start_count}').uuid()}"
         self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._on_elected, self._on_lease_lost, election)
         self.elector.is_stranded = self._is_stranded
+        self.elector.is_paused = self._is_paused
         self.elector.start()
 
     def _is_stranded(self) -> bool:
@@ -114,13 +120,15 @@ class ElectionCandidate:
     def pause(self) -> None:
         """Freeze the process."""
         self._is_paused = True
-        if self.link is not None:
+        if self.link is not None and self.elector is not None:
+            self.elector.is_paused = True
             self.link.pause()
 
     def resume(self) -> None:
         """Undo ``pause``."""
         self._is_paused = False
-        if self.link is not None:
+        if self.link is not None and self.elector is not None:
+            self.elector.is_paused = False
             self.link.resume()
 
     def _on_elected(self) -> None:

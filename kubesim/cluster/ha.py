@@ -415,14 +415,19 @@ class HAControlPlane:
 
     @property
     def is_settled(self) -> bool:
-        """Whether the cluster is idle: etcd and each Lease have a leader, no request is in flight, and every watch is current."""
+        """Whether the cluster is idle: etcd and each Lease have a leader, no request is in flight, and every watch is current.
+
+        As with one control plane, a component that is paused or has crashed is not waited for.
+        """
         # ``is_interrupted`` means that an outage has made the nodes miss a renewal of their Leases.
         if not self.kernel.is_idle or self.etcd_cluster.leader is None or self.node_leases.is_interrupted:
             return False
-        if any(link.is_waiting or not self._is_watch_current(link) for link in self.links if not link.is_closed):
+        frozen_links = [candidate.link for candidate in self.candidates if not candidate.is_working]
+        working_links = (link for link in self.links if not link.is_closed and link not in frozen_links)
+        if any(link.is_waiting or not self._is_watch_current(link) for link in working_links):
             return False
-        leading = {candidate.name for candidate in self.candidates if candidate.is_leader}
-        return leading == {candidate.name for candidate in self.candidates}
+        working = [candidate for candidate in self.candidates if candidate.is_working]
+        return {candidate.name for candidate in working if candidate.is_leader} == {candidate.name for candidate in working}
 
     def is_connection_intact(self, link: NetworkLink) -> bool:
         """Return whether both ends of a client's connection, if it has one, have counted the same messages.

@@ -394,3 +394,35 @@ def test_a_leader_survives_round_trips_of_under_half_its_renew_deadline(round_tr
         plane.network.set_link(each.link.host, "lb-1", LinkProfile(latency_ns=round_trip_ms * MILLISECOND // 2))
     cluster.run_for("1m")
     assert [each.elector for each in plane.candidates if each.is_leader] == (before if survives else [])
+
+
+@pytest.mark.parametrize("kind", ["pause", "crash"])
+def test_a_cluster_converges_without_its_schedulers_and_again_with_them(cluster: Cluster, kind: str) -> None:
+    cluster.run_until_converged().inject(kind, component="kube-scheduler")
+    cluster.run_for("1m").apply(deployment("web", 2))
+    assert [pod["spec"].get("nodeName") for pod in cluster.run_until_converged().list("Pod")] == [None, None]
+    cluster.faults.end_all()
+    assert running(cluster.run_until_converged()) == 2
+
+
+def test_convergence_waits_for_the_successor_of_a_paused_leader(cluster: Cluster) -> None:
+    cluster.inject("pause", component="kube-scheduler", host=leaders(cluster.run_until_converged())["kube-scheduler"])
+    cluster.apply(deployment("web", 2))
+    assert running(cluster.run_until_converged("2m")) == 2
+
+
+def test_a_concurrent_write_comes_before_the_request_that_it_hits(cluster: Cluster) -> None:
+    def update(client, namespace, name):
+        if name == "page" and not codes:
+            try:
+                client.update(client.get("ConfigMap", "page") | {"data": {"value": "2"}})
+            except ApiError as error:
+                codes.append(error.code)
+
+    codes: list[int] = []
+    cluster.apply(config_map("page", value="1"))
+    cluster.inject("concurrent-write", verb="update", times=1)
+    cluster.add_controller("ConfigMap", update)
+    page = cluster.run_until_converged().get("ConfigMap", "page")
+    assert codes == [409]
+    assert not page["metadata"].get("labels")
