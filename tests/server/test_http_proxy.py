@@ -47,6 +47,23 @@ def test_only_an_extender_on_loopback_is_called_directly(host, monkeypatch):
         assert post_json(f"http://{host}:{port}/filter", {}, 60 * SECOND) == "proxy"
 
 
+@pytest.mark.parametrize(
+    ("no_proxy", "answer"),
+    [
+        ("127.0.0.0/8", "extender"),
+        ("example.com, 127.0.9.9/16 ,::1/128", "extender"),
+        ("127.0.1.0/24,::/0", "proxy"),
+        ("127.0.0.0/255.0.0.0,127.0.0.0/33,nonsense/8", "proxy"),
+    ],
+)
+def test_an_extender_in_a_cidr_of_no_proxy_is_called_directly(no_proxy, answer, monkeypatch):
+    monkeypatch.setattr("kubesim.hosting.addresses.is_loopback", lambda host: False)
+    monkeypatch.setenv("NO_PROXY", no_proxy)
+    with answering("extender") as port:
+        assert post_json(f"http://127.0.0.1:{port}/filter", {}, 60 * SECOND) == answer
+        assert post_json(f"http://localhost:{port}/filter", {}, 60 * SECOND) == "proxy"  # a name is not resolved
+
+
 def test_an_installed_opener_is_used_where_no_proxy_applies(monkeypatch):
     class Refusing(urllib.request.BaseHandler):
         def http_request(self, request):
