@@ -20,7 +20,8 @@ import pytest
 import time_machine
 
 from kubesim import Cluster, Quorum
-from kubesim.hosting.threads import links
+from kubesim.hosting.threads import ProcessError, links
+from kubesim.hosting.threads.patches import clocks
 from kubesim.testing import explore
 
 
@@ -167,6 +168,31 @@ def test_a_function_may_travel_without_moving_the_test():
         process = cluster.spawn(function)
         cluster.run_for("1s")
         assert (time.gmtime().tm_year > 2001, process.join()) == (True, 2001)
+
+
+@pytest.mark.parametrize("change", ["no stack", "another reader"])
+def test_a_time_machine_with_other_private_parts_is_refused_with_the_remedy(monkeypatch, change):
+    class Traveller(time_machine.Traveller):
+        time_ns = time_machine.Traveller.time_ns
+
+    clocks._check_wall_clock.cache_clear()
+    with monkeypatch.context() as changed, Cluster(nodes=0) as cluster:
+        if change == "no stack":
+            changed.delattr(time_machine, "traveller_stack")
+        else:
+            start = time_machine.travel.start
+
+            def start_subclass(travel):
+                traveller = start(travel)
+                traveller.__class__ = Traveller
+                return traveller
+
+            changed.setattr(time_machine.travel, "start", start_subclass)
+        with pytest.raises(ProcessError, match="virtual clock does not work with time-machine .*; run pip install"):
+            cluster.spawn(time.time)
+    assert not time_machine.traveller_stack
+    with Cluster(nodes=0, start_time="2040-06-01T00:00:00Z") as cluster:
+        assert time.gmtime(cluster.spawn(time.time).join()).tm_year == 2040
 
 
 PORT_OWNERS = {

@@ -8,21 +8,24 @@ import asyncio
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from functools import partial
+from functools import cache, partial
 from importlib.util import module_from_spec
-from types import BuiltinFunctionType
+from types import BuiltinFunctionType, SimpleNamespace
 from typing import Any
 
 import time_machine
 
 from kubesim._core.kernel import clock_hooks
-from kubesim.hosting.threads.clock import real_seconds
-from kubesim.hosting.threads.current import current
+from kubesim.hosting.threads.clock import Clock, real_seconds
+from kubesim.hosting.threads.current import ProcessError, current, outside_process
 from kubesim.hosting.threads.patches.redirect import Function, Redirects, Replacement, patched_attributes
 from kubesim.hosting.threads.process_loop import ProcessLoop
 from kubesim.hosting.threads.thread import ProcessThread
+from kubesim.kernel.time import SECOND
 
 SLEEP_SLICE_SECONDS = 0.02
+TIME_MACHINE = "time-machine==3.6.0"  # a release that is known to work
+PROBE_SECONDS = 10**9  # a Unix time in 2001
 # Another copy of the module ``time``, which no test has mocked. Its functions share their C code, and so the hooks, with the original.
 _UNMOCKED = vars(module_from_spec(time.__spec__))
 _CLOCK_FUNCTIONS = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "sleep")
@@ -40,15 +43,50 @@ def _call_unmocked(name: str, thread: ProcessThread, mock: Function, *arguments:
 
 @contextmanager
 def installed() -> Iterator[None]:
-    """Make the clocks and ``time.sleep`` virtual for the threads of processes.
+    """Make the clocks and ``time.sleep`` virtual for the threads of processes. Raises ProcessError if time-machine does not allow it."""
+    _check_wall_clock()
+    with _virtual_wall_clock():
+        clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
+        try:
+            yield
+        finally:
+            clock_hooks.uninstall()
+
+
+@cache
+def _check_wall_clock() -> None:
+    """Check once that a process reads its own clock. The patch uses private parts of time-machine, which a release may change."""
+    runtime = SimpleNamespace(clock=Clock(lambda: PROBE_SECONDS * SECOND, 0))
+    try:
+        with outside_process(), _virtual_wall_clock():
+            current.thread = SimpleNamespace(runtime=runtime)
+            try:
+                is_virtual = (_UNMOCKED["time"](), _UNMOCKED["time_ns"]()) == (PROBE_SECONDS, PROBE_SECONDS * SECOND)
+            finally:
+                current.thread = None
+    except (AttributeError, TypeError) as error:
+        raise _unsupported_time_machine() from error
+    if not is_virtual:
+        raise _unsupported_time_machine()
+
+
+def _unsupported_time_machine() -> ProcessError:
+    from importlib.metadata import version
+
+    return ProcessError(f"the virtual clock does not work with time-machine {version('time-machine')}; run pip install '{TIME_MACHINE}'")
+
+
+@contextmanager
+def _virtual_wall_clock() -> Iterator[None]:
+    """Route the wall clock of each thread to that of its process.
 
     While its stack of travellers is not empty, the time-machine library routes every reader of the wall clock, however it was imported, to
     the top one's ``time_ns``. Ours goes to the bottom, so that the test's travels can begin and end in any order.
     """
     stack, travel = time_machine.traveller_stack, time_machine.travel(0, tick=False)
+    original_time_ns, original_init = time_machine.Traveller.time_ns, time_machine.Traveller.__init__
     ours = travel.start()
     stack.insert(0, stack.pop())
-    original_time_ns, original_init = time_machine.Traveller.time_ns, time_machine.Traveller.__init__
 
     def init(traveller: Any, *arguments: Any, **options: Any) -> None:
         original_init(traveller, *arguments, **options)
@@ -61,12 +99,10 @@ def installed() -> Iterator[None]:
                 return original_time_ns(traveller)
         return int(time_machine.escape_hatch.time.time_ns() if runtime is None else runtime.clock.read_ns())
 
-    clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
     try:
         with patched_attributes([(time_machine.Traveller, "time_ns", time_ns), (time_machine.Traveller, "__init__", init)]):
             yield
     finally:
-        clock_hooks.uninstall()
         stack.remove(ours)
         stack.append(ours)
         travel.stop()
