@@ -1,6 +1,7 @@
 """An outage of one control plane holds the HTTP requests of hosted programs, and breaks neither them nor the test's own calls."""
 
 import json
+import multiprocessing
 import subprocess
 import sys
 import threading
@@ -13,13 +14,14 @@ from kubesim import Cluster
 from kubesim.server.apiserver.auth import certificates
 from kubesim.server.embedded import Embedded
 from kubesim.testing import explore
+from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")]
 
 kopf = pytest.importorskip("kopf")
 kubernetes = pytest.importorskip("kubernetes")
 urllib3 = pytest.importorskip("urllib3")
-LOCK = threading.Lock()  # made outside the program, so it waits in real time
+LOCK = threading.Lock()
 SEMAPHORE = threading.Semaphore()
 # Creates a ConfigMap, and sleeps. Its arguments are the timeout of the request and the length of the sleep.
 SCRIPT = """
@@ -85,7 +87,7 @@ def lose_quorum(cluster, **times):
 @pytest.mark.filterwarnings("ignore:Kubernetes version")
 @pytest.mark.parametrize(
     ("program", "create"),
-    [*product(["kopf", "function"], [create, create_with_kr8s, create_in_subprocess, create_with_semaphore]), ("kopf", create_with_lock)],
+    [*product(["kopf", "function"], [create, create_with_kr8s, create_in_subprocess, create_with_semaphore, create_with_lock])],
 )
 def test_concurrent_requests_are_served_when_the_outage_ends(cluster, program, create):
     def function():
@@ -116,20 +118,106 @@ class Creator:
 
 
 @pytest.mark.parametrize("create", [create_with_lock, Creator().create])
-def test_functions_that_share_an_outside_lock_are_served_instead_of_hanging(cluster, create):
-    lose_quorum(cluster)
+def test_functions_that_share_a_lock_of_the_test_wait_for_the_end_of_the_outage(cluster, create):
+    lose_quorum(cluster, duration="20s")
     for name in "ab":
         cluster.spawn(create, name)
-    assert names(cluster.run_for("1s")) == ["a", "b"]
+    assert names(cluster.run_for("19s")) == []
+    assert names(cluster.run_for("2s")) == ["a", "b"]
 
 
-@pytest.mark.parametrize(("create", "created"), [(create_with_lock, ["a", "b"]), (create, [])])
-def test_two_operators_are_served_only_inside_an_outside_lock(cluster, create, created):
-    cluster.add_operator(mirror(create))
-    cluster.add_operator(lambda: kopf.on.create("secrets", id="other")(lambda **_: create("b")))
+@pytest.mark.parametrize("other", ["kopf", "function"])
+def test_an_operator_shares_a_lock_with_another_program(cluster, other):
+    cluster.add_operator(mirror(create_with_lock))
+    if other == "kopf":
+        cluster.add_operator(lambda: kopf.on.create("secrets", id="other")(lambda **_: create_with_lock("b")))
+    lose_quorum(cluster.run_for("1s"), duration="20s")
+    if other == "function":
+        cluster.spawn(create_with_lock, "b")
+    cluster.apply(secret("a"))
+    assert names(cluster.run_for("19s")) == []
+    assert names(cluster.run_for("2s")) == ["a", "b"]
+
+
+@pytest.mark.parametrize("program", ["kopf", "function"])
+@pytest.mark.parametrize("waiter", ["test", "reconcile function"])
+def test_the_holder_of_a_lock_is_served_while_the_test_waits_for_that_lock(cluster, program, waiter):
+    def take_the_lock(*_):
+        with LOCK:
+            seen.append(names(cluster))
+
+    seen = []
+    if program == "kopf":
+        cluster.add_operator(mirror(create_with_lock))
+    lose_quorum(cluster.run_for("1s"), duration="20s")
+    if program == "function":
+        cluster.spawn(create_with_lock, "a")
+    cluster.apply(secret("a"))
+    assert names(cluster.run_for("5s")) == []
+    if waiter == "test":
+        take_the_lock()
+    else:
+        cluster.add_controller("Secret", take_the_lock)
+        cluster.run_for("1m")
+    assert seen[0] == ["a"]
+
+
+def test_the_lock_of_a_killed_operator_is_free_for_the_test(cluster):
+    operator = cluster.add_operator(mirror(create_with_lock))
     lose_quorum(cluster.run_for("1s"))
     cluster.apply(secret("a"))
-    assert names(cluster.run_for("5s")) == created
+    cluster.run_for("5s")
+    operator.kill()
+    with LOCK:
+        assert names(cluster) == []
+
+
+def test_a_wait_that_cannot_be_seen_ends_at_the_timeout_with_a_warning(cluster, monkeypatch):
+    """The lock of ``multiprocessing`` is a semaphore of the system."""
+    lock, begun = multiprocessing.Lock(), []
+
+    def create_alone(name):
+        begun.append(name)
+        with lock:
+            create(name)
+
+    operator = cluster.add_operator(mirror(create_alone), timeout=TIMEOUT_SECONDS)
+    lose_quorum(cluster.run_for("1s"), duration="20s")
+    time_out_when(monkeypatch, lambda: len(begun) == 2)
+    cluster.apply(*map(secret, "ab"))
+    assert names(cluster.run_for("19s")) == []
+    assert names(cluster.run_for("2s")) == ["a", "b"]
+    assert "in create_alone" in operator.caveats()["slow-call"]
+
+
+def test_a_pipeline_waits_for_the_held_request_of_its_first_command(cluster):
+    def function():
+        first = subprocess.Popen([sys.executable, "-c", SCRIPT, "60", "0"], stdout=subprocess.PIPE)
+        with first.stdout:
+            subprocess.run(["cat"], stdin=first.stdout, check=True)
+
+    lose_quorum(cluster, duration="20s")
+    process = cluster.spawn(function)
+    assert names(cluster.run_for("19s")) == []
+    process.join("2s")
+    assert (names(cluster), process.caveats()) == (["a"], {})
+
+
+@pytest.mark.parametrize("program", ["kopf", "function"])
+def test_a_request_from_a_clients_thread_pool_is_held(cluster, program):
+    def create_in_pool(name):
+        with kubernetes.client.ApiClient() as connection:
+            api = kubernetes.client.CoreV1Api(connection)
+            api.create_namespaced_config_map("default", {"metadata": {"name": name}}, async_req=True).get()
+
+    if program == "kopf":
+        cluster.add_operator(mirror(create_in_pool))
+    lose_quorum(cluster.run_for("1s"), duration="20s")
+    if program == "function":
+        cluster.spawn(create_in_pool, "a")
+    cluster.apply(secret("a"))
+    assert names(cluster.run_for("19s")) == []
+    assert names(cluster.run_for("2s")) == ["a"]
 
 
 @pytest.mark.parametrize("has_bug", [False, True])

@@ -12,7 +12,6 @@ from kubesim.hosting.api.login import Login
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.threads import Process, ProcessError
 from kubesim.hosting.threads.current import outside_process
-from kubesim.hosting.threads.outside_locks import sees_taken_lock
 from kubesim.hosting.threads.server_loop import ServerLoop
 
 if TYPE_CHECKING:
@@ -72,22 +71,14 @@ class FunctionApi:
         if self._process.runtime is not None:
             loop.call_at_wakeup = self._process.runtime.serve_between_rounds
         held = HeldRequests(self._supervisor, self._process)
-        held.is_exempt = self._is_inside_outside_lock
+        if self._process.runtime is not None:
+            held.attach(self._process.runtime)
         # ``is_open`` makes it serve requests at once
         gateway = Gateway(application(self._supervisor, self._process), self._endpoint, name, loop, held, is_open=True)
         self._resources.callback(gateway.close)
         self._process.servers.append(loop)
         self._resources.callback(self._process.servers.remove, loop)
         return gateway
-
-    def _is_inside_outside_lock(self) -> bool:
-        """Whether to serve a request despite an outage, because the next function to take its sender's lock would hang."""
-        runtime = self._process.runtime
-        return runtime is not None and any(map(sees_taken_lock, runtime.threads))
-
-    def held_until_ns(self) -> float:
-        """See ``HeldRequests.until_ns``."""
-        return -1 if self._gateway is None else self._gateway.held.until_ns()
 
     def disconnect(self) -> None:
         """Abort all connections to the server, even those with a request in progress."""

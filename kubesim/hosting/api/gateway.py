@@ -17,6 +17,7 @@ from kubesim.hosting.api.default_roles import missing_role_requests
 from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.api.held_requests import HeldRequests
 from kubesim.hosting.api.quorum_front import FrontApp, ProgramFront
+from kubesim.hosting.api.senders import awaits_sender
 from kubesim.hosting.api.surroundings import Surroundings
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import Program, call_site
@@ -95,7 +96,8 @@ class Gateway:
         app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
         config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
         loop.ports.add(endpoint.port)
-        loop.has_open_requests = lambda: self.is_open and self.open_count > 0
+        self._outside_ports: list[int] = []  # the client ports of those open requests that no thread of a simulated process has sent
+        loop.is_awaited_by = lambda thread: self.is_open and awaits_sender(thread, self._outside_ports)
         self.server_state = ServerState()  # uvicorn's record of the open connections
         protocol = partial(_Connection, config, self.server_state, app_state={}, _loop=loop)
         self._server = loop.create_task(loop.create_server(protocol, sock=loop.links.listener(endpoint.socket), ssl=endpoint.tls))
@@ -118,6 +120,9 @@ class Gateway:
             return
         if not is_ordered:
             self.open_count += 1
+        is_outside = not is_ordered and (link is None or not link.client.is_attached)
+        if is_outside:
+            self._outside_ports.append(port)
         try:
             if not self.held.must_wait or (await self.held.wait(receive) and self.is_open):
                 await self.serve(scope, receive_again, send)
@@ -126,6 +131,8 @@ class Gateway:
         finally:
             if not is_ordered:
                 self.open_count -= 1
+            if is_outside:
+                self._outside_ports.remove(port)
 
     def _add_token(self, scope: Scope, is_own_connection: bool) -> None:
         """Let the kubeconfig's client certificate stand for the token, in a request that has none.

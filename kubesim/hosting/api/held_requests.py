@@ -5,13 +5,18 @@ only show the test's own writes, and a webhook may need them in its cache to adm
 """
 
 import asyncio
-import math
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kubesim.cluster.assemble import LocalControlPlane
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import Program
 from kubesim.server.apiserver.responses import Receive
+
+if TYPE_CHECKING:  # it imports time-machine, which a command does not need
+    from kubesim.hosting.threads.runtime import Runtime
+
+AWAITED_TURNS_MAX = 100  # each turn of a kopf operator serves one round of its event loop's requests
 
 
 class HeldRequests:
@@ -19,26 +24,34 @@ class HeldRequests:
 
     Attributes:
         is_exempt: Returns whether holding would block others, as while a call of the test waits for a webhook. Requests are then served.
+        released_ns: When the program's requests were last released.
     """
 
     def __init__(self, supervisor: Supervisor, program: Program) -> None:
         self.is_exempt: Callable[[], bool] = lambda: False
+        self.released_ns = -1
         self._supervisor = supervisor
         self._program = program
         self._plane = supervisor.plane if isinstance(supervisor.plane, LocalControlPlane) else None
         self._waiting: list[asyncio.Future[bool]] = []  # oldest first; each result says whether to serve the request
         self._has_met_outage = False  # whether the current outage has held a request
-        self._released_ns = -1
+        self._is_awaited = False  # within ``serve_until``
+
+    def attach(self, runtime: "Runtime") -> None:
+        """Tell the scheduler of the program's threads about its held requests."""
+        runtime.is_held_up = lambda: self.is_held_up
+        runtime.released_ns = lambda: self.released_ns
+        runtime.serve_held_requests = self.serve_until
 
     @property
     def must_wait(self) -> bool:
         """Whether a new request has to be held."""
-        return self._plane is not None and self._plane.has_outage and not self.is_exempt()
+        return self._plane is not None and self._plane.has_outage and not self._is_awaited and not self.is_exempt()
 
-    def until_ns(self) -> float:
-        """Return when the program's requests were last released, or infinity while an outage holds it up."""
-        is_held_up = self._waiting or (self._has_met_outage and self.must_wait)
-        return math.inf if is_held_up else self._released_ns
+    @property
+    def is_held_up(self) -> bool:
+        """Whether the current outage has held a request of the program, even one that its client has given up since."""
+        return bool(self._waiting) or (self._has_met_outage and self.must_wait)
 
     async def wait(self, receive: Receive) -> bool:
         """Hold a request whose body has been read. Return False if it is never to be served, because its client has given up or died."""
@@ -79,8 +92,21 @@ class HeldRequests:
         for each in waiting:
             each.set_result(may_serve)
         if waiting:
-            self._released_ns = self._supervisor.kernel.now_ns
+            self.released_ns = self._supervisor.kernel.now_ns
         return bool(waiting)
+
+    def serve_until(self, is_done: Callable[[], bool]) -> None:
+        """Serve the program despite an outage, with the clock paused, for a caller that cannot end the outage while it waits."""
+        if not self.release():
+            return
+        self._is_awaited = True
+        try:
+            for _ in range(AWAITED_TURNS_MAX):
+                self._program.turn()
+                if is_done():
+                    return
+        finally:
+            self._is_awaited = False
 
     def drop(self) -> None:
         """Forget the requests of a program that has ended."""

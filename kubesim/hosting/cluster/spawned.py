@@ -64,7 +64,6 @@ class ClusterProcess(Process):
         self._api = FunctionApi(self._supervisor, self)
         runtime.activated = self._api.activated
         runtime.on_connect = self._api.on_connect
-        runtime.held_until_ns = self._api.held_until_ns
         runtime.on_real_wait = self._api.start_if_connection_pending
         runtime.after_close.callback(self._api.close)
 

@@ -1,6 +1,6 @@
 """Reads from Linux's /proc whether a process and its descendants sleep, and on which ports they listen.
 
-This lets kubesim detect that an external operator is idle without waiting for a fixed time.
+This lets kubesim detect that an external operator is idle without waiting for a fixed time, and which subprocess has sent a request.
 """
 
 import os
@@ -8,7 +8,7 @@ import platform
 import re
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 
 IS_AVAILABLE = os.path.exists(f"/proc/{os.getpid()}/task")
@@ -27,6 +27,7 @@ BLOCKING_CALLS: dict[int, tuple[int, tuple[int, ...]]] = {
     232: (4, MINUS_ONE),  # epoll_wait
     281: (4, MINUS_ONE),  # epoll_pwait
 }
+FUTEX_CALLS = {"x86_64": 202, "aarch64": 98}  # the number of that system call
 
 
 class ProcessTree:
@@ -127,6 +128,32 @@ def _has_no_timeout(call: list[bytes]) -> bool:
         return False
     position, no_timeout_values = BLOCKING_CALLS[int(call[0])]
     return position == NO_TIMEOUT_ARGUMENT or int(call[position], 16) in no_timeout_values
+
+
+def is_blocked(thread_id: int) -> bool:
+    """Whether a thread of this interpreter waits in a system call. True if the system does not tell."""
+    call = _read(f"/proc/self/task/{thread_id}/syscall").split()
+    if not call:
+        return True
+    if not call[0].isdigit():  # "running", or -1 outside a system call
+        return False
+    # A thread that waits for the GIL is in a futex call with a timeout.
+    return int(call[0]) != FUTEX_CALLS.get(platform.machine()) or int(call[4], 16) in NULL_POINTER
+
+
+def descendants(pid: int) -> list[int]:
+    """Return a process and all its descendants."""
+    pids = [pid]
+    for parent in pids:
+        for task in _list_paths(f"/proc/{parent}/task"):
+            pids += map(int, _read(f"{task}/children").split())
+    return pids
+
+
+def port_owners(ports: Collection[int], pids: list[int]) -> dict[int, int]:
+    """Return, for each of these local TCP ports, the first of the processes that has a socket on it. O(sockets of the machine)."""
+    sockets = {f"socket:[{row[9]}]": port for row in _tcp_rows() if (port := int(row[1].rpartition(":")[2], 16)) in ports}
+    return {sockets[each]: pid for pid in reversed(pids) for each in _open_files([pid]) & sockets.keys()}
 
 
 def name_of(pid: int) -> str:

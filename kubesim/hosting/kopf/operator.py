@@ -30,7 +30,6 @@ from kubesim.hosting.kopf.webhooks import OperatorWebhooks
 from kubesim.hosting.monitored import MonitoredProgram
 from kubesim.hosting.threads.clock import Clock, whole_microseconds_ns
 from kubesim.hosting.threads.loop import SteppedLoop
-from kubesim.hosting.threads.outside_locks import sees_taken_lock
 from kubesim.hosting.threads.runtime import Hang
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.app import App
@@ -69,7 +68,7 @@ class KopfOperator(MonitoredProgram):
             endpoint = resources.enter_context(reused_endpoint())
             resources.enter_context(patched())
             self.gateway = Gateway(app, endpoint, self.name, SteppedLoop(self._clock, self.wakeup.set), HeldRequests(supervisor, self))
-            self.gateway.held.is_exempt = lambda: self._is_awaited_by_test() or self._may_lock_out_another_program()
+            self.gateway.held.is_exempt = self._is_awaited_by_test
             resources.callback(self.gateway.close)
             self._webhooks = OperatorWebhooks(supervisor.plane.apiserver, self)
             resources.callback(self._webhooks.close)
@@ -83,12 +82,6 @@ class KopfOperator(MonitoredProgram):
         """During an outage, only a write of the test can cause a webhook call."""
         return self._webhooks.call_count > 0
 
-    def _may_lock_out_another_program(self) -> bool:
-        """Another program would hang on a lock from outside that a handler holds. The operator's own threads can wait for it."""
-        if self.runtime is None or len(self.supervisor.controllers) == 1:
-            return False
-        return any(map(sees_taken_lock, self.runtime.threads))
-
     def on_outage_end(self) -> None:
         super().on_outage_end()
         self._start_ns = self.kernel.now_ns  # its startup handlers get their full time again
@@ -97,7 +90,10 @@ class KopfOperator(MonitoredProgram):
         """Whether the operator is still starting, and no outage holds it up."""
         if self.gateway.front is not None and self.gateway.front.has_outage:
             return False
-        return not runtime.ready.is_set() and self.gateway.held.until_ns() <= self.kernel.now_ns
+        return not runtime.ready.is_set() and not self.gateway.held.is_held_up
+
+    def _has_slow_requests(self) -> bool:
+        return self.gateway.front is not None or self.kernel.now_ns <= self.supervisor.faults.request_delay_until_ns
 
     def _clock(self) -> float:
         return (self.kernel.now_ns - self._epoch_ns) / SECOND
@@ -116,8 +112,8 @@ class KopfOperator(MonitoredProgram):
         runtime.mock_addresses = {(name, mock.port): mock.address for mock in self._surroundings.mocks for name in mock.names}
         runtime.secrets = secrets
         runtime.handler_calls = self.supervisor.handler_calls
-        runtime.has_slow_fault = lambda: self.kernel.now_ns <= self.supervisor.faults.request_delay_until_ns
-        runtime.held_until_ns = self.gateway.held.until_ns
+        runtime.has_slow_requests = self._has_slow_requests
+        self.gateway.held.attach(runtime)
         runtime.warn = self.warn
         runtime.routes = self.gateway.app.routes
         if self.supervisor.notes_call_sites:

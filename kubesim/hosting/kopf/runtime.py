@@ -52,8 +52,7 @@ class KopfRuntime(Runtime):
 
     # Threads that the operator starts run on the real clock, since a library may keep using them after this operator has ended.
     adopts_threads = False
-    warn: Callable[..., object]  # the operator's ``Program.warn``, which its owner sets
-    routes: Routes  # those of the apiserver, which its owner sets too
+    routes: Routes  # those of the apiserver, which its owner sets
     secrets: Path | None = None  # the folder that the operator sees as /var/run/secrets
     handler_calls: HandlerCalls | None = None  # set under ``explore``
 
@@ -70,7 +69,7 @@ class KopfRuntime(Runtime):
         self.environment, self.activated = environment, environment.activated
         self.exit: BaseException | None = None
         self.on_output: Callable[[str, int], object] = lambda text, level: None
-        self.is_stalled: Callable[[], bool] = lambda: False
+        self.is_stalled: Callable[[ProcessThread], bool] = lambda thread: False
         self.ready, self.stopping = asyncio.Event(), asyncio.Event()
         self.running_daemon_count = 0  # of ``sync_daemons``, for all objects
         self._settings = settings
@@ -128,12 +127,9 @@ class KopfRuntime(Runtime):
         remedy = "Set settings.execution.max_workers, or make the daemons async"
         return f"{self.name} runs {size} or more synchronous daemons, and {pool}. {effect}. {remedy}"
 
-    def should_stop_waiting(self, thread: ProcessThread) -> bool:
-        """Return whether to stop waiting for a busy ``thread``. A stalled synchronous handler is detached: later rounds skip it too."""
-        if super().should_stop_waiting(thread):
-            return True
-        thread.is_detached = thread is not self.main and self.is_stalled()
-        return thread.is_detached
+    def should_detach(self, thread: ProcessThread) -> bool:
+        """Go on without a synchronous handler that is stalled."""
+        return thread is not self.main and self.is_stalled(thread)
 
     def skip_to_next_timer(self, limit_ns: int | None = None) -> None:
         """Advance only the operator's clock, to its next timer or to ``limit_ns``, whichever comes first."""

@@ -18,9 +18,11 @@ import kopf
 from kubesim.drive.stepped import SteppedDriver
 from kubesim.hosting.api.surroundings import Surroundings
 from kubesim.hosting.contract import OperatorError
+from kubesim.hosting.external import procfs
 from kubesim.hosting.kopf.code import Code
 from kubesim.hosting.kopf.operator import KopfOperator
 from kubesim.hosting.kopf.runtime import KopfRuntime
+from kubesim.hosting.threads.thread import ProcessThread
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
 from kubesim.server.apiserver.app import Receive, Scope, Send
 from kubesim.server.apiserver.process import Process
@@ -31,9 +33,7 @@ POLL_NS = 10 * MILLISECOND
 # Real time advances the operator's clock only after the cluster's clock has been paused this long, so that a test that only uses virtual
 # time stays deterministic.
 GRACE_NS = 100 * MILLISECOND
-# A handler that uses at most STALL_CPU_SECONDS of CPU in STALL_SECONDS of real time is waiting for something outside the cluster.
-STALL_SECONDS = 0.5
-STALL_CPU_SECONDS = 0.01
+STALL_SECONDS = 0.5  # of real time; a handler that is blocked for this long may be waiting for the test
 # The limits of ``_ShortTimerThrottle``.
 EXACT_SHORT_TIMERS = 100  # how many short timers in a row fire on time
 SHORT_TIMER_NS_MAX = 60 * SECOND  # the longest delay to which a short timer is stretched
@@ -65,7 +65,7 @@ class ServedKopf(KopfOperator):
         self._last_poll_cluster_ns = self.kernel.now_ns
         self._paused_ns = 0  # the real time for which the cluster's clock has been paused
         self._short_timers = _ShortTimerThrottle()
-        self._last_activity = time.monotonic(), time.process_time()  # (real seconds, CPU seconds)
+        self._last_activity_seconds = time.monotonic()
 
     def _is_awaited_by_test(self) -> bool:
         """The test also waits for the startup and cleanup handlers, and cannot end an outage meanwhile."""
@@ -84,7 +84,7 @@ class ServedKopf(KopfOperator):
         settings.posting.enabled = False
         # Shorten kopf's delays (in seconds), so that a test that waits in real time does not wait long.
         settings.networking.error_backoffs = settings.queueing.error_delays = BACKOFFS
-        settings.queueing._batch_window = settings.watching.reconnect_backoff = 0.01
+        settings.watching.reconnect_backoff = 0.01
         settings.queueing.idle_timeout = 1.0
         settings.execution.default_backoff = 0.05
         settings.persistence.consistency_timeout = 0.2
@@ -176,7 +176,7 @@ class ServedKopf(KopfOperator):
 
     def turn(self) -> None:
         """Serve the operator's pending requests and run it until it blocks. An OperatorError is saved for ``check``."""
-        self._last_activity = time.monotonic(), time.process_time()
+        self._last_activity_seconds = time.monotonic()
         try:
             if not self.is_stopping:
                 super().turn()
@@ -189,14 +189,13 @@ class ServedKopf(KopfOperator):
         if error is not None:
             raise error
 
-    def _is_stalled(self) -> bool:
+    def _is_stalled(self, thread: ProcessThread) -> bool:
         """Whether to stop waiting for a blocked handler: it may be waiting for the test, which is waiting for the server."""
-        real_seconds, cpu_seconds = time.monotonic(), time.process_time()
-        last_real_seconds, last_cpu_seconds = self._last_activity
-        is_working = cpu_seconds - last_cpu_seconds > STALL_CPU_SECONDS
-        is_stalled = not is_working and real_seconds - last_real_seconds > STALL_SECONDS
-        if is_working or is_stalled:
-            self._last_activity = real_seconds, cpu_seconds
+        now = time.monotonic()
+        is_blocked = thread.real_wait is not None or procfs.is_blocked(thread.thread.native_id or 0)
+        is_stalled = is_blocked and now - self._last_activity_seconds > STALL_SECONDS
+        if is_stalled or not is_blocked:
+            self._last_activity_seconds = now
         return is_stalled
 
     def _schedule_next_timer(self, runtime: KopfRuntime) -> None:

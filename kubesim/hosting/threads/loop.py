@@ -38,7 +38,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         ports: The loopback ports on which this loop listens. A simulated process that blocks on a socket connected to one of them waits
             in virtual time instead of real time.
         links: The connections to those ports.
-        has_open_requests: Returns whether a client of this loop is waiting for a response.
+        is_awaited_by: Returns whether a thread that has not yielded waits for a subprocess or a thread whose request to this loop is open.
     """
 
     orders_events_by_kernel = True  # whether the kernel, and not the server, decides when watch events are sent
@@ -56,7 +56,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         self.on_work = on_work
         self.ports: set[int] = set()
         self.links = Links()
-        self.has_open_requests: Callable[[], bool] = lambda: False
+        self.is_awaited_by: Callable[[Any], bool] = lambda thread: False
         self.wait_seconds = self.deadline = 0.0  # see ``run_until_idle``
         self._time_floor = 0.0  # ``time()`` returns at least this
         self._keeps_waiting: Callable[[], bool] | None = None

@@ -86,6 +86,7 @@ class Process(Program):
         runtime.servers, runtime.fixed_ports = self.servers, self._ports
         runtime.on_logged_error = self._on_logged_error
         runtime.survives = self._survives
+        runtime.warn = self.warn
         self._prepare(runtime)
         runtime.start_thread(partial(self._main, runtime))
         self.wake()

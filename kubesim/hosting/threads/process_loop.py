@@ -18,6 +18,7 @@ from kubesim.hosting.threads.clock import real_seconds, whole_microseconds_ns
 from kubesim.hosting.threads.current import Killed, current, outside_process
 from kubesim.hosting.threads.executor import ExecutorSlots, ExecutorThreads
 from kubesim.hosting.threads.loop import SteppedLoop
+from kubesim.hosting.threads.thread import RealWait
 from kubesim.hosting.threads.variables import LOOPBACK
 
 CANCELLATIONS_MAX = 50  # how often ``close`` cancels the remaining tasks, since a task may catch its cancellation and wait again
@@ -50,7 +51,8 @@ class ProcessLoop(SteppedLoop):
         if self._awaits_subprocess():
             thread.check_alive()
             thread.begin_real_wait()
-            with outside_process():
+            pids = tuple(each.get_pid() for each in self._subprocess_deadlines)
+            with thread.waiting(RealWait(pids=pids)), outside_process():
                 return select(self.runtime.poll_seconds)
         callbacks, timers = self._ready, self._scheduled
         thread.loop = self

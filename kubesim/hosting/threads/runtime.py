@@ -7,33 +7,32 @@ deterministic. The simulation calls ``run_round``, which alternates between two 
 2. Run the simulated servers, such as the apiserver's HTTP endpoint, so that they answer the threads' requests.
 
 A thread can also block in *real* time, in C code or on a subprocess. It may then be waiting for a simulated server, so in this one case the
-servers run concurrently with it. During an outage it may be waiting for a held request, or for a lock whose holder has sent one. It is
-then *parked*: the rounds go on without it until the outage ends.
+servers run concurrently with it, and the clock waits. Only if that subprocess has an open request, which may need virtual time, is the
+thread *left behind*: the round goes on without it. During an outage it is also *parked*: no round waits for it until the outage ends.
 """
 
 import os
 import random
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from queue import Empty, SimpleQueue  # imported now, before ``patched`` replaces it with a virtual-time version
 from typing import Any
 
+from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.contract import CallSite
 from kubesim.hosting.failures import failed_assertion
 from kubesim.hosting.threads.clock import Clock, real_seconds
 from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.hosting.threads.patches import for_round, patched
-from kubesim.hosting.threads.thread import ProcessThread, interrupt, runs_socketserver
+from kubesim.hosting.threads.thread import FOR_SIGNAL, ProcessThread, interrupt, runs_socketserver
 from kubesim.kernel.loop import Kernel
 
 # A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
 # servers run concurrently with it.
 ASSUME_BLOCKED_SECONDS = 0.25
-BLOCKED_CPU_SECONDS_MAX = 0.002  # threads that use more during one poll are slow, and not blocked
 EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
 DEFAULT_POOL_SIZE_MIN = 5  # by default, a ``ThreadPoolExecutor`` has four more threads than the machine has processors
 
@@ -45,15 +44,16 @@ class Hang(ProcessError):
 class Runtime:
     """Owns the threads and resources of a process, from one start until it exits or is killed."""
 
-    # Whether the threads that the process starts are scheduled here too, and its locks and new event loops wait in virtual time.
+    # Whether the threads that the process starts are scheduled here too, and its conditions and new event loops wait in virtual time.
     adopts_threads = True
-    poll_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
+    poll_seconds = 0.05  # the real time between two checks of whether to go on without a thread
 
     def __init__(self, kernel: Kernel, name: str, clock: Clock, seed: int, on_wake: Callable[[], object]) -> None:
         self.kernel = kernel
         self.name = name
         self.clock = clock
         self.pid = os.getpid()  # to detect a fork
+        self.driver_ident = threading.get_ident()  # the thread that has run the last round
 
         # Callbacks for the owner of this runtime.
         self.on_wake = on_wake  # a thread may be able to run again, so the owner should schedule a round
@@ -63,15 +63,17 @@ class Runtime:
         self.on_failed_assertion: Callable[[BaseException], object] = self._end_with
         self.find_call_site: Callable[[], CallSite] = tuple  # called in a thread that sends to a simulated server
         self.survives: Callable[[Exception], bool] = lambda error: False  # whether the error of a secondary thread ends only that thread
-        self.has_slow_fault: Callable[[], bool] = lambda: False  # whether a fault may be holding back one of its requests
-        self.held_until_ns: Callable[[], float] = lambda: -1  # until when an outage has held its requests; infinite while it does
+        self.has_slow_requests: Callable[[], bool] = lambda: False  # whether a fault or a simulated network may delay its requests
+        self.is_held_up: Callable[[], bool] = lambda: False  # whether the current outage has held one of its requests
+        self.released_ns: Callable[[], int] = lambda: -1  # when its held requests were last released
+        self.serve_held_requests: Callable[[Callable[[], bool]], object] = lambda is_done: None  # see ``HeldRequests.serve_until``
+        self.warn: Callable[..., object] = lambda *_: None  # its ``Program.warn``
         self.activated: Callable[[], AbstractContextManager[object]] = nullcontext  # swaps in its variables and modules for a round
 
         # Threads and connections.
         self.threads: list[ProcessThread] = []
         self.unmanaged_threads: list[threading.Thread] = []  # started by the process, but running freely on the real clock
         self.anyio_pool: object = None  # see ``patches/thread_pools.py``
-        self.has_real_time_helpers = False  # the process has started or waited for a subprocess or an unmanaged thread
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
         self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
         self.listeners: dict[int, tuple[Any, Any]] = {}  # the process's asyncio servers: port -> (protocol factory, TLS context)
@@ -91,6 +93,7 @@ class Runtime:
         self._signals: SimpleQueue[None] = SimpleQueue()  # ``notify`` puts an item here to wake ``_wait``
         self._is_serving_concurrently = False
         self._parked: list[ProcessThread] = []
+        self._timeout = self._deadline = 0.0  # of the current round, in real seconds
         self._must_close = False  # ``close`` was called during the current round
 
         # What ``close`` releases.
@@ -118,23 +121,28 @@ class Runtime:
     def add_unmanaged_thread(self, thread: threading.Thread) -> None:
         """Note a new thread of the process that runs on the real clock."""
         self.unmanaged_threads.append(thread)
-        self.has_real_time_helpers = True
+
+    @property
+    def has_worker_threads(self) -> bool:
+        """Whether a thread that the process has started on the real clock is alive, apart from servers."""
+        return any(each.is_alive() and not runs_socketserver(each) for each in self.unmanaged_threads)
 
     def pool_size(self, executor: object) -> int | None:
         """Return how many calls an executor makes at once. A size that may be the default is no limit, since it depends on the machine."""
         size = getattr(executor, "_max_workers", DEFAULT_POOL_SIZE_MIN)
         return size if size < DEFAULT_POOL_SIZE_MIN else None
 
-    def awaits_slow_request(self) -> bool:
-        """Whether a thread may be waiting for a response that a fault delays."""
-        return self.has_slow_fault() and self._awaits_server()
-
-    def awaits_held_request(self) -> bool:
-        """Whether a thread may be waiting for the response to a request that an outage has held."""
-        return self.held_until_ns() >= self.kernel.now_ns and self._awaits_server()
-
-    def _awaits_server(self) -> bool:
-        return any(each.needs_server and not each.is_running for each in self.threads)
+    def has_delayed_thread(self, besides: ProcessThread) -> bool:
+        """Whether another thread waits for a delayed request, for its next attempt in an outage, or for a lock that is free again."""
+        is_held_up = self.is_held_up()
+        if not is_held_up and self.released_ns() != self.kernel.now_ns and not self.has_slow_requests():
+            return False
+        for each in self.threads:
+            is_sleeping = each.deadline_ns is not None and each.loop is None
+            has_free_lock = each.awaited_lock is not None and not lock_hooks.is_taken(each.awaited_lock)
+            if each is not besides and (_awaits_response(each) or has_free_lock or (is_held_up and is_sleeping)):
+                return True
+        return False
 
     def on_error(self, thread: ProcessThread, error: BaseException) -> None:
         """Handle an uncaught exception. As in Python, ``sys.exit`` in a secondary thread ends only that thread."""
@@ -169,7 +177,8 @@ class Runtime:
             for server in self.servers:
                 with suppress(RuntimeError):  # a thread that hung may outlive the loop
                     server.call_soon_threadsafe(lambda: None)  # wakes the server's loop
-        elif not self.is_in_round and not self.is_dead:
+        # The current round may already have looked at a thread that it has left behind.
+        if (thread.is_left_behind or not self.is_in_round) and not self.is_dead:
             self.on_wake()
 
     def next_timer_ns(self) -> int | None:
@@ -190,7 +199,9 @@ class Runtime:
             raise ProcessError(f"{self.name} cannot run in a forked process, which has none of its threads")
         try:
             with self.activated(), self._round():
-                self._run_until_blocked(real_seconds() + timeout)
+                self._timeout = timeout
+                self._deadline = real_seconds() + timeout
+                self._run_until_blocked()
         finally:
             if self._must_close:
                 self.close()
@@ -210,49 +221,55 @@ class Runtime:
     def _round(self) -> Iterator[None]:
         """Clear ``current.thread``: the caller may be a thread of another process, and the scheduler needs the unpatched functions."""
         self.is_in_round = True
+        self.driver_ident = threading.get_ident()
         try:
             with outside_process(), for_round():
                 yield
         finally:
             self.is_in_round = False
 
-    def _run_until_blocked(self, deadline: float) -> None:
+    def _run_until_blocked(self) -> None:
+        if self._parked and not self.is_held_up():
+            # A subprocess needs no other thread. So it is awaited first, and its thread then gets its turn in the usual order.
+            self._parked = [each for each in self._parked if each.is_running and not (each.real_wait and each.real_wait.pids)]
         # First wait for threads that are still running from an earlier round. A detached thread waits in real time, and is not waited for.
         for thread in [each for each in self.threads if each.is_running and not each.is_detached and each not in self._parked]:
-            self._wait_for_yield(thread, deadline)
-        self._run_threads_and_servers(deadline)
-        while self._parked and self._wait_for_parked_thread(deadline):
-            self._run_threads_and_servers(deadline)
+            self._wait_for_yield(thread)
+        self._run_threads_and_servers()
+        while self._parked and self._wait_for_parked_thread():
+            self._run_threads_and_servers()
 
-    def _wait_for_parked_thread(self, deadline: float) -> bool:
+    def _wait_for_parked_thread(self) -> bool:
         """After an outage, wait until a parked thread yields, and return whether one has. Any of them may be the next to get a lock."""
-        if self.is_suspended or self.held_until_ns() > self.kernel.now_ns:
-            return False
         first = self._parked[0]
+        if self.is_suspended or self.is_held_up() or (self.has_slow_requests() and self.has_delayed_thread(besides=first)):
+            return False
         while not self.is_dead and all(each.is_running for each in self._parked):
-            if real_seconds() > deadline:
+            if real_seconds() > self._deadline:
                 raise Hang(first.stack())
-            self._serve_concurrently(first, deadline)
-            if first.is_running and self.should_stop_waiting(first):
+            self._serve_concurrently(first)
+            if first.is_running and (self._needs_virtual_time(first) or self.should_detach(first)):
                 self._parked.remove(first)
                 break
         self._parked = [each for each in self._parked if each.is_running]
         return not self.is_dead
 
-    def _run_threads_and_servers(self, deadline: float) -> None:
-        self._run_runnable_threads(deadline)
+    def _run_threads_and_servers(self) -> None:
+        self._run_runnable_threads()
         has_run = True
         while has_run:
             self._run_servers()
-            has_run = self._run_runnable_threads(deadline)
+            has_run = self._run_runnable_threads()
 
-    def _run_runnable_threads(self, deadline: float) -> bool:
+    def _run_runnable_threads(self) -> bool:
         """Run each thread that is not blocked, and return whether there was any."""
         has_run = False
         for thread in [*self.threads]:
             while not self.is_dead and not self.is_suspended and thread.can_run(self.clock.now_ns()):
                 has_run = True
-                self._run_thread(thread, deadline)
+                self._run_thread(thread)
+                if thread.awaited_lock is not None:
+                    continue  # a server that ran concurrently may have held the lock for a moment, which must not change the order
                 if not thread.needs_server:
                     break
                 self._run_servers()  # if the server responds at once, this thread continues before any other
@@ -260,41 +277,56 @@ class Runtime:
                 self._reap(thread)
         return has_run
 
-    def _run_thread(self, thread: ProcessThread, deadline: float) -> None:
-        if real_seconds() > deadline:
+    def _run_thread(self, thread: ProcessThread) -> None:
+        if real_seconds() > self._deadline:
             raise Hang(thread.stack())
         self.clock.read_count = 0  # the clock counts its reads to detect a thread that busy-waits on it
         thread.resume()
-        self._wait_for_yield(thread, deadline)
+        self._wait_for_yield(thread)
 
     def _run_servers(self) -> None:
         for server in self.servers:
             if not server.is_running():
                 server.run_until_delivered()
 
-    def _wait_for_yield(self, thread: ProcessThread, deadline: float) -> None:
-        """Wait until the thread blocks or finishes, or ``should_stop_waiting`` is true. Raises Hang at ``deadline``."""
+    def _wait_for_yield(self, thread: ProcessThread) -> None:
+        """Wait until the thread blocks or finishes, or the round has to go on without it. Raises Hang at the round's deadline."""
         # A short turn may pass the deadline. The thread is then killed while it is blocked, and cannot race with the clean-up.
         self._wait(thread, ASSUME_BLOCKED_SECONDS, until_real_wait=True)
         # If the thread is still running now, it may be waiting in real time for a simulated server.
         while thread.is_running and not self.is_dead:
-            if real_seconds() > deadline:
-                raise Hang(thread.stack())
-            self.on_real_wait()
-            cpu_seconds = _other_threads_cpu_seconds()
-            self._serve_concurrently(thread, deadline)
-            is_blocked = thread.is_running and _other_threads_cpu_seconds() - cpu_seconds <= BLOCKED_CPU_SECONDS_MAX
-            if is_blocked and self._may_be_blocked_by_outage():
-                self._parked.append(thread)
+            if real_seconds() > self._deadline:
+                self._park_at_deadline(thread)
                 return
-            if thread.is_running and self.should_stop_waiting(thread):
+            self.on_real_wait()
+            self._serve_concurrently(thread)
+            if thread.is_running and self._needs_virtual_time(thread):
+                self._leave_behind(thread, is_parked=self.is_held_up())
+                return
+            if thread.is_running and self.should_detach(thread):
+                thread.is_detached = True
+                self._leave_behind(thread, is_parked=False)
                 return
 
-    def _may_be_blocked_by_outage(self) -> bool:
-        """Whether a wait in real time may be for a held request, or for another thread that retries one."""
-        if self.held_until_ns() < self.kernel.now_ns:
-            return False
-        return len(self.threads) > 1 or any(server.has_open_requests() for server in self.servers)
+    def _leave_behind(self, thread: ProcessThread, is_parked: bool) -> None:
+        thread.is_left_behind = True
+        if is_parked and thread not in self._parked:
+            self._parked.append(thread)
+
+    def _park_at_deadline(self, thread: ProcessThread) -> None:
+        """Raise Hang, unless the thread may wait for a delayed request in a way that cannot be seen, as through a file lock."""
+        if not self.is_held_up() and not self.has_delayed_thread(besides=thread):
+            raise Hang(thread.stack())
+        wait = f"kept running for {self._timeout:g} s of real time while a fault delayed one of its requests"
+        self.warn("slow-call", f"{self.name} {wait}, and its clock moved on meanwhile\n{thread.stack()}".rstrip())
+        self._leave_behind(thread, is_parked=True)
+        self._deadline = real_seconds() + self._timeout
+
+    def _needs_virtual_time(self, thread: ProcessThread) -> bool:
+        """Whether a running thread waits in real time for something that waits for a simulated server."""
+        if thread.real_wait is FOR_SIGNAL and (any(map(_awaits_response, self.threads)) or self.has_delayed_thread(besides=thread)):
+            return True
+        return any(server.is_awaited_by(thread) for server in self.servers)
 
     def _wait(self, thread: ProcessThread, seconds: float, until_real_wait: bool = False) -> None:
         """Wait up to ``seconds`` of real time until the thread stops running or, with ``until_real_wait``, begins to wait in real time."""
@@ -305,7 +337,7 @@ class Runtime:
             except Empty:
                 return
 
-    def _serve_concurrently(self, thread: ProcessThread, deadline: float) -> None:
+    def _serve_concurrently(self, thread: ProcessThread) -> None:
         """Serve requests while a thread runs, until it blocks or the servers have been idle for ``poll_seconds``."""
         servers = [each for each in self.servers if not each.is_running()]
         if not servers:
@@ -313,23 +345,18 @@ class Runtime:
         self._is_serving_concurrently = True
         try:
             for server in servers:
-                server.run_until_idle(self.poll_seconds, deadline, lambda: thread.is_running)
+                server.run_until_idle(self.poll_seconds, self._deadline, lambda: thread.is_running)
         finally:
             self._is_serving_concurrently = False
 
-    def should_stop_waiting(self, thread: ProcessThread) -> bool:
-        """Whether the round should go on without a thread that is still running.
-
-        That is necessary if the thread may be waiting for a subprocess or an unmanaged thread whose request to a simulated server can only
-        complete once virtual time passes. It may also be waiting for a lock that is not patched, whose holder has sent such a request.
-        """
-        if self.awaits_slow_request():
-            return True
-        return self.has_real_time_helpers and any(server.has_open_requests() for server in self.servers)
+    def should_detach(self, thread: ProcessThread) -> bool:
+        """A hook for subclasses: whether this round and the later ones should go on without a thread that is still running."""
+        return False
 
     def _reap(self, thread: ProcessThread) -> None:
         thread.thread.join(EXIT_SECONDS)
-        self.threads.remove(thread)
+        if thread in self.threads:
+            self.threads.remove(thread)
 
     # -- termination
 
@@ -357,14 +384,14 @@ class Runtime:
             self.release_ports()
             self.cleanups.close()  # a thread may be waiting for its subprocess
             while self.threads:
-                self._unwind(self.threads[-1])
+                self.unwind(self.threads[-1])
             self.cleanups.close()
             # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
             server_threads = [each for each in self.unmanaged_threads if runs_socketserver(each)]
             for server_thread in server_threads:
                 server_thread.join(EXIT_SECONDS)
 
-    def _unwind(self, thread: ProcessThread) -> None:
+    def unwind(self, thread: ProcessThread) -> None:
         """End one thread of a killed process: resume it so that it can exit, and interrupt it if it does not."""
         if not thread.is_running and not thread.is_finished:
             thread.resume()
@@ -378,5 +405,8 @@ class Runtime:
             self._reap(thread)
 
 
-def _other_threads_cpu_seconds() -> float:
-    return time.process_time() - time.thread_time()
+def _awaits_response(thread: ProcessThread) -> bool:
+    """Whether a thread waits for a simulated server, by itself or through a subprocess or a thread on the real clock."""
+    if thread.is_running:
+        return thread.is_left_behind and not thread.is_detached and thread.real_wait is not FOR_SIGNAL
+    return thread.needs_server

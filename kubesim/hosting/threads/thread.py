@@ -1,12 +1,15 @@
 """One thread of a simulated process. ``Runtime`` calls ``resume`` and waits until the thread calls ``block``."""
 
-import _thread
+import _queue
 import ctypes
 import os
 import sys
 import threading
 import traceback
-from collections.abc import Callable
+import weakref
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from types import FrameType
 from typing import Any
 
@@ -18,16 +21,37 @@ KILLS_BEFORE_TRACING = 200  # well above what finally blocks and the cancellatio
 KILLS_MAX = 1_000
 
 
+@dataclass(frozen=True, eq=False)
+class RealWait:
+    """What a thread waits for in real time. It may have sent a request that can complete only once virtual time passes.
+
+    Attributes:
+        pids: The subprocesses that it waits for, or None if it may be any.
+        port: The port of the server that it waits for, or 0.
+    """
+
+    pids: tuple[int, ...] | None = None
+    port: int = 0
+
+
+FOR_WORKER = RealWait()  # for a thread on the real clock
+FOR_SIGNAL = RealWait()  # in a ``Condition``, which such a thread may notify, or another thread of the process
+
+
 class ProcessThread:
     """Wraps a ``threading.Thread`` that has not started yet, so that it runs only between ``resume`` and its next ``block``.
 
     Attributes:
         is_running: The thread has been resumed and has not blocked since, even if the scheduler has stopped waiting for it.
         is_in_real_wait: Since it was resumed, the thread has begun to wait in real time, for example for a subprocess.
-        is_detached: The thread waits in real time, and the scheduler no longer waits for it.
+        real_wait: What the thread waits for in real time now, if that is known.
+        is_left_behind: Since it was resumed, a round has gone on without it.
+        is_detached: The thread waits in real time, and later rounds do not wait for it either.
         needs_server: The thread has blocked on a socket whose simulated server has not seen the request yet.
         loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
-        awaited_lock: The ``ProcessLock`` for which the thread waits in virtual time, if any.
+        awaited_lock: The lock for which the thread waits in virtual time, if any.
+        awaited_importer: The thread for whose import of a module it waits, if any.
+        reference: Stands for the thread as the holder of a lock, which must not keep its process in memory.
         origin: The call site of the ``run_in_executor`` for which the thread works.
     """
 
@@ -35,21 +59,24 @@ class ProcessThread:
         self.runtime = runtime
         self.thread = thread
         self.is_running = self.is_finished = self.is_in_real_wait = self.is_detached = self.needs_server = False
+        self.is_left_behind = False
+        self.real_wait: RealWait | None = None
         self.deadline_ns: int | None = None
         self.loop: Any = None
         self.awaited_lock: Any = None
+        self.awaited_importer: ProcessThread | None = None
+        self.reference = weakref.ref(self)
         self.origin: CallSite = ()
         self._is_ready: Callable[[], object] = lambda: True  # the condition that the blocked thread waits for
         self._kill_count = 0
-        self._resume_lock = _thread.allocate_lock()  # the thread blocks on this lock, and ``resume`` releases it
-        self._resume_lock.acquire()
+        self._resumptions: _queue.SimpleQueue[None] = _queue.SimpleQueue()  # the thread blocks on this, since a lock would be hooked
         self._target = thread.run
         vars(thread)["run"] = self._run  # overrides ``run`` on this instance only, so that ``thread.start`` calls the wrapper
 
     def _run(self) -> None:
         current.thread = self
         try:
-            self._resume_lock.acquire()
+            self._resumptions.get()
             self.check_alive()
             self._target()
         except Killed:
@@ -70,7 +97,7 @@ class ProcessThread:
         self.check_alive()
         self._is_ready, self.deadline_ns = is_ready, deadline_ns
         self._yield_to_scheduler()
-        self._resume_lock.acquire()
+        self._resumptions.get()
         self.check_alive()
 
     def wait_for(self, is_ready: Callable[[], object], seconds: float | None) -> bool:
@@ -87,8 +114,22 @@ class ProcessThread:
         """Announce a real-time wait for another thread or program, so that the simulated servers keep running meanwhile."""
         if not self.is_in_real_wait:
             self.is_in_real_wait = True
-            self.runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
             self.runtime.notify(self)
+
+    @contextmanager
+    def waiting(self, real_wait: RealWait) -> Iterator[None]:
+        """Tell the scheduler what the thread waits for in real time during a block."""
+        outer = self.real_wait
+        self.real_wait = real_wait
+        try:
+            yield
+        finally:
+            self.real_wait = outer
+
+    def rejoin(self) -> None:
+        """After a wait in real time during which the rounds have gone on, wait for a turn instead of running beside the simulation."""
+        if self.is_left_behind:
+            self.block(lambda: True)
 
     def can_run(self, now_ns: int) -> bool:
         """Whether the thread is blocked, and its condition is true or its deadline has passed."""
@@ -99,9 +140,9 @@ class ProcessThread:
     def resume(self) -> None:
         """Let the thread run until it next blocks."""
         self.is_running = True
-        self.is_in_real_wait = self.is_detached = self.needs_server = False
+        self.is_in_real_wait = self.is_left_behind = self.is_detached = self.needs_server = False
         self.deadline_ns = None
-        self._resume_lock.release()
+        self._resumptions.put(None)
 
     def check_alive(self) -> None:
         """Raise Killed if the process is dead.
@@ -115,7 +156,7 @@ class ProcessThread:
         if self._kill_count > KILLS_MAX:
             self.is_finished = True
             self._yield_to_scheduler()
-            self._resume_lock.acquire()  # blocks forever, because a finished thread is never resumed
+            self._resumptions.get()  # blocks forever, because a finished thread is never resumed
         if self._kill_count > KILLS_BEFORE_TRACING:
             _raise_in_next_handler()
         raise Killed

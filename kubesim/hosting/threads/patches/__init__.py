@@ -7,10 +7,11 @@ import atexit
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 
-from kubesim.hosting.threads.patches import cleanup, clocks, locks, randomness, sockets, thread_pools
+from kubesim.hosting.threads.patches import cleanup, clocks, locks, randomness, sockets, thread_pools, threads
 from kubesim.hosting.threads.patches.redirect import Redirects, SharedPatches, patched_attributes
 
-_redirects = Redirects(each for module in (clocks, locks, randomness, sockets, cleanup) for each in module.REPLACEMENTS)
+_MODULES = (clocks, locks, threads, thread_pools, randomness, sockets, cleanup)
+_redirects = Redirects(each for module in _MODULES for each in module.REPLACEMENTS)
 
 
 @SharedPatches
@@ -18,7 +19,8 @@ def patched() -> Iterator[None]:
     """Keep the patches installed in a block."""
     with (
         clocks.installed(),
-        patched_attributes(locks.CLASSES),
+        locks.installed(),
+        patched_attributes(threads.CLASSES),
         randomness.installed(),
         cleanup.ports_recorded(),
         sockets.handovers_noted(),

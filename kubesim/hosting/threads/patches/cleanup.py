@@ -12,15 +12,18 @@ import socketserver
 import subprocess
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, suppress
+from functools import partial
 from typing import Any
+from weakref import WeakSet
 
 import prometheus_client
 
 from kubesim.hosting.threads.current import current, outside_process
 from kubesim.hosting.threads.patches.redirect import Function, Replacement, patched_attributes
-from kubesim.hosting.threads.thread import ProcessThread
+from kubesim.hosting.threads.thread import ProcessThread, RealWait
 
 _metric_owners: dict[int, Any] = {}  # the id of a collector -> the runtime that has registered it
+_pipe_readers: "WeakSet[subprocess.Popen[bytes]]" = WeakSet()  # the subprocesses whose input may come from another one
 
 
 def _exit(thread: ProcessThread, real: Function, status: int) -> None:
@@ -35,16 +38,27 @@ def _kill(thread: ProcessThread, real: Function, pid: int, signal_number: int) -
     real(pid, signal_number)
 
 
-def _in_real_time(thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:
+def _in_real_time(real_wait: RealWait, thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:
     """Call the original function on the real clock. Subprocesses run in real time, so timeouts for them must be real too."""
     thread.begin_real_wait()
-    with outside_process():
-        return real(*arguments, **options)
+    with thread.waiting(real_wait), outside_process():
+        result = real(*arguments, **options)
+    thread.rejoin()
+    return result
+
+
+def _wait_for_process(thread: ProcessThread, real: Function, process: "subprocess.Popen[bytes]", *arguments: Any, **options: Any) -> Any:
+    real_wait = RealWait(pids=None if process in _pipe_readers else (process.pid,))
+    return _in_real_time(real_wait, thread, real, process, *arguments, **options)
 
 
 def _start_process(thread: ProcessThread, real: Function, process: "subprocess.Popen[bytes]", *arguments: Any, **options: Any) -> None:
     thread.check_alive()
-    _in_real_time(thread, real, process, *arguments, **options)
+    thread.begin_real_wait()
+    with thread.waiting(RealWait(pids=())), outside_process():
+        real(process, *arguments, **options)
+    if options.get("stdin") not in (None, subprocess.PIPE, subprocess.DEVNULL):
+        _pipe_readers.add(process)
     thread.runtime.cleanups.callback(process.wait)
     thread.runtime.cleanups.callback(process.kill)
 
@@ -136,11 +150,11 @@ def ports_recorded() -> AbstractContextManager[None]:
 REPLACEMENTS: list[Replacement] = [
     (os, "_exit", _exit),
     (os, "kill", _kill),
-    (os, "system", _in_real_time),
+    (os, "system", partial(_in_real_time, RealWait())),
     (signal, "signal", lambda *_: signal.SIG_DFL),  # ignored: the original would raise outside the main thread
     (subprocess.Popen, "__init__", _start_process),
-    (subprocess.Popen, "wait", _in_real_time),
-    (subprocess.Popen, "communicate", _in_real_time),
+    (subprocess.Popen, "wait", _wait_for_process),
+    (subprocess.Popen, "communicate", _wait_for_process),
     (logging.Logger, "addHandler", _add_log_handler),
     (logging.Logger, "addFilter", _add_log_filter),
     (logging.Logger, "callHandlers", _handle_record),

@@ -1,221 +1,223 @@
-"""Patches that make the threads and locks of a simulated process wait in virtual time.
+"""Decides how a thread of a simulated process waits for a taken ``Lock`` or ``RLock``. ``lock_hooks`` tells who holds it.
 
-``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a lock that ``Condition.wait`` allocates for that one wait.
-Replacing that lock therefore covers them all, wherever they were created.
+| Holder | The waiter waits in |
+| --- | --- |
+| Another thread of the simulation's processes | Virtual time |
+| A thread on the real clock | Real time, so the virtual clock never outruns that thread |
+| The thread that runs the simulation | Virtual time, unless a thread on the real clock may release it instead |
+| The waiter itself, or a thread that has ended | See ``_awaits_signal_in_virtual_time`` |
 
-A kopf operator may also have threads on the real clock, which the virtual clock must not outrun. So its handlers wait in virtual time
-only for one another, and otherwise in real time.
+``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a ``Lock`` that ``Condition.wait`` makes and acquires twice.
 """
 
-import _queue
 import _thread
+import importlib._bootstrap
 import math
-import queue
+import os
 import sys
 import threading
-import traceback
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
-from kubesim.hosting.failures import failed_assertion
+from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads.clock import real_seconds
-from kubesim.hosting.threads.current import Killed, current, open_runtimes, outside_process
+from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.hosting.threads.patches.redirect import Function, Replacement
-from kubesim.hosting.threads.thread import ProcessThread, runs_socketserver
+from kubesim.hosting.threads.thread import FOR_SIGNAL, FOR_WORKER, ProcessThread
+from kubesim.kernel.time import SECOND
 
 WAIT_SLICE_SECONDS = 0.1
-# kr8s is a Kubernetes client library. Its blocking API hands each call to one thread that serves the whole interpreter, so that thread
-# cannot belong to a simulated process.
-KR8S_THREAD, KR8S_MODULE = "Kr8sSyncRunnerThread", "kr8s._async_utils"
+_wakers: dict[int, list[Callable[[], object]]] = {}  # by a lock's id, what wakes each process that waits for it in virtual time
 
 
-class ProcessLock:
-    """A lock that a process waits for in virtual time. It may outlive the process, and is an ordinary lock for other threads."""
+@contextmanager
+def installed() -> Iterator[None]:
+    """Hook the locks during a block. On a version of Python whose locks are unknown, they all wait in real time."""
+    lock_hooks.install(current, _acquire_taken_lock, _wakers)
+    try:
+        yield
+    finally:
+        lock_hooks.uninstall()
 
-    def __init__(self) -> None:
-        self._lock = _thread.allocate_lock()
-        self._waiters: list[ProcessThread] = []
-        self._holder: ProcessThread | None = None  # None if the lock is free, or held by a thread outside all processes
-        self.locked = self._lock.locked
-        self._at_fork_reinit = self._lock._at_fork_reinit  # type: ignore[attr-defined]
 
-    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
-        """As ``threading.Lock.acquire``."""
-        thread = current.thread
-        if thread is None or not blocking:
-            is_acquired = self._lock.acquire(blocking, timeout)
-        else:
-            is_acquired = self._lock.acquire(False) or self._wait_and_acquire(thread, None if timeout < 0 else timeout)
-        if is_acquired:
-            self._holder = thread
-        return is_acquired
+def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -> Any:
+    """As ``lock.acquire``. NotImplemented leaves the call, and the errors in its arguments, to the original method."""
+    if not blocking or not (timeout == -1 or 0 < timeout <= threading.TIMEOUT_MAX):
+        return NotImplemented
+    thread = current.thread
+    if thread is None:
+        _let_holder_finish(lock, has_timeout=timeout > 0)
+        return NotImplemented
+    # A finalizer may run in a thread that has just yielded, and a forked child has no scheduler to yield to.
+    if not thread.is_running or thread.runtime.pid != os.getpid():
+        return NotImplemented
+    return _wait_and_acquire(lock, thread, None if timeout == -1 else timeout)
 
-    def _wait_and_acquire(self, thread: ProcessThread, seconds: float | None) -> bool:
-        needs_virtual_time = partial(self._needs_virtual_time, thread)
-        while needs_virtual_time() and not _is_called_by_kr8s():
-            if not self._wait_in_virtual_time(thread, lambda: not self.locked() or not needs_virtual_time(), seconds):
+
+def _wait_and_acquire(lock: Any, thread: ProcessThread, seconds: float | None) -> bool:
+    clock = thread.runtime.clock
+    deadline_ns = clock.deadline_ns(seconds)
+    real_deadline = math.inf if seconds is None else real_seconds() + seconds
+    while not lock_hooks.acquire_in_real_time(lock, 0):
+        if _needs_virtual_time(lock, thread):
+            if deadline_ns is not None and clock.now_ns() >= deadline_ns:
                 return False
-            if self._lock.acquire(False):
-                return True
-        return self._acquire_in_real_time(thread, math.inf if seconds is None else seconds)
-
-    def _needs_virtual_time(self, waiter: ProcessThread) -> bool:
-        """Whether the lock's release may depend on a thread that goes on only if ``waiter`` yields to the simulation."""
-        runtime = waiter.runtime
-        if runtime.adopts_threads:
+            _wait_in_virtual_time(lock, thread, deadline_ns)
+            if deadline_ns is not None:
+                real_deadline = real_seconds() + (deadline_ns - clock.now_ns()) / SECOND
+        elif _acquire_in_real_time(lock, thread, real_deadline):
             return True
-        if self._holder is waiter:
-            # This is how a ``Condition`` or a ``Semaphore`` waits, and it does not tell which thread will end the wait.
-            return not runtime.has_real_time_helpers and (runtime.awaits_slow_request() or runtime.awaits_held_request())
-        return self._can_holder_go_on({waiter})
-
-    def _can_holder_go_on(self, waiters: set[ProcessThread]) -> bool:
-        """Whether a thread of a process holds the lock, and will run again. If not, a deadlock shows as a hang in real time."""
-        holder = self._holder
-        if holder is None or holder in waiters or holder.is_finished:
+        elif real_seconds() >= real_deadline:
             return False
-        if holder.is_running or holder.needs_server or holder.deadline_ns is not None:
-            return True
-        next_lock = holder.awaited_lock
-        if next_lock is None:
-            return False
-        if next_lock._holder is holder:
-            return bool(next_lock._needs_virtual_time(holder))
-        return not next_lock.locked() or next_lock._can_holder_go_on(waiters | {holder})
+    return True
 
-    def _wait_in_virtual_time(self, thread: ProcessThread, is_over: Callable[[], bool], seconds: float | None) -> bool:
-        self._waiters.append(thread)
-        thread.awaited_lock = self
-        try:
-            return thread.wait_for(is_over, seconds)
-        finally:
-            thread.awaited_lock = None
-            self._waiters.remove(thread)
 
-    def _acquire_in_real_time(self, thread: ProcessThread, seconds: float) -> bool:
-        """Wait in slices, so that the process can be killed meanwhile."""
+def _wait_in_virtual_time(lock: Any, thread: ProcessThread, deadline_ns: int | None) -> None:
+    with _woken_by_release(lock, thread):
+        thread.block(lambda: not lock_hooks.is_taken(lock) or not _needs_virtual_time(lock, thread), deadline_ns)
+
+
+@contextmanager
+def _woken_by_release(lock: Any, thread: ProcessThread) -> Iterator[None]:
+    wakers = _wakers.setdefault(id(lock), [])
+    wakers.append(thread.runtime.wake)
+    thread.awaited_lock = lock
+    try:
+        yield
+    finally:
+        thread.awaited_lock = None
+        wakers.remove(thread.runtime.wake)
+        if not wakers:
+            _wakers.pop(id(lock), None)
+
+
+def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> bool:
+    """Wait in slices, so that the process can be killed meanwhile. Return False at the deadline, or once virtual time has to pass."""
+    is_signal = _hosted_holder(lock) is thread
+    if is_signal:
         thread.begin_real_wait()
-        end = real_seconds() + seconds
-        while (remaining := end - real_seconds()) > 0:
-            if self._lock.acquire(timeout=min(remaining, WAIT_SLICE_SECONDS)):
-                return True
+    with thread.waiting(thread.real_wait or (FOR_SIGNAL if is_signal else FOR_WORKER)):
+        while (remaining := deadline - real_seconds()) > 0:
+            if lock_hooks.acquire_in_real_time(lock, min(remaining, WAIT_SLICE_SECONDS)):
+                break
             thread.check_alive()
-        return False
-
-    def release(self) -> None:
-        """As ``threading.Lock.release``."""
-        self._holder = None
-        self._lock.release()
-        for thread in [*self._waiters]:
-            thread.runtime.wake()
-
-    __enter__ = acquire
-
-    def __exit__(self, *_: object) -> None:
-        self.release()
+            if _needs_virtual_time(lock, thread):
+                return False
+        else:
+            return False
+    if is_signal:  # otherwise the end of the process could leave the lock acquired, outside the caller's ``with`` block
+        thread.rejoin()
+    return True
 
 
-def _is_called_by_kr8s() -> bool:
-    """Whether this thread is inside kr8s's ``Portal.call``, and so waits for kr8s's thread, which runs in real time."""
-    if KR8S_MODULE not in sys.modules:
-        return False
-    callers = traceback.walk_stack(sys._getframe())
-    return any(frame.f_code.co_name == "call" and frame.f_globals.get("__name__") == KR8S_MODULE for frame, _ in callers)
+def _hosted_holder(lock: Any) -> ProcessThread | None:
+    """Return the live thread of a process that holds a lock, if there is one."""
+    holder = lock_hooks.holder_of(lock)
+    thread = holder() if callable(holder) else None
+    return None if thread is None or thread.is_finished else thread
 
 
-def _adopts_threads() -> bool:
-    return current.thread is not None and current.thread.runtime.adopts_threads
+def _needs_virtual_time(lock: Any, waiter: ProcessThread) -> bool:
+    """Whether the release of a taken lock depends on code that runs only if ``waiter`` yields to the simulation."""
+    runtime = waiter.runtime
+    thread = _hosted_holder(lock)
+    if thread is not None and thread is not waiter:
+        # In real time, a deadlock of kopf's handlers is reported as a hang.
+        return _takes_turns_with(thread, runtime) and (runtime.adopts_threads or not _is_deadlocked(waiter, thread))
+    holder = lock_hooks.holder_of(lock)
+    if holder is None:  # it was acquired before the first process started, or a thread on the real clock is just acquiring it
+        return lock_hooks.is_taken(lock) and not _has_free_threads(runtime)
+    if isinstance(holder, int):
+        if holder != runtime.driver_ident:
+            return False
+        return _is_reentrant(lock) or lock_hooks.is_made_by_hosted_thread(lock) or not _has_free_threads(runtime)
+    return _awaits_signal_in_virtual_time(lock, waiter)
 
 
-class _LockFactory(type):
-    """``threading.Lock`` is a class from Python 3.13 on, so its replacement has to work in annotations and ``isinstance``."""
+def _awaits_signal_in_virtual_time(lock: Any, waiter: ProcessThread) -> bool:
+    """Decide for a lock that its holder cannot release, as in a ``Condition``. Nothing tells which thread will.
 
-    def __call__(cls) -> Any:
-        return _thread.allocate_lock() if current.thread is None else ProcessLock()
-
-    def __instancecheck__(cls, instance: object) -> bool:
-        return isinstance(instance, ProcessLock | _thread.LockType)
-
-
-class Lock(metaclass=_LockFactory):
-    """The replacement for ``threading.Lock``."""
-
-
-class _SimpleQueueFactory(type):
-    """Gives processes the pure Python ``SimpleQueue``, which waits through ``Condition``.
-
-    The C implementation, on which the idle workers of a thread pool block, would bypass the patched locks.
+    A spawned function's threads are all on the virtual clock, but a lock from outside may be meant for a thread on the real clock.
+    A kopf operator's own threads are on the real clock, so its handlers yield only while another handler's request is delayed.
     """
-
-    def __call__(cls, *arguments: Any, **options: Any) -> Any:
-        if cls is not SimpleQueue:  # a subclass
-            return super().__call__(*arguments, **options)
-        return vars(queue)["_PySimpleQueue"]() if _adopts_threads() else _queue.SimpleQueue()
-
-    def __instancecheck__(cls, instance: object) -> bool:
-        if cls is not SimpleQueue:
-            return super().__instancecheck__(instance)
-        return isinstance(instance, _queue.SimpleQueue | vars(queue)["_PySimpleQueue"])
+    runtime = waiter.runtime
+    if waiter.real_wait is FOR_WORKER:
+        return False
+    if runtime.adopts_threads:
+        return lock_hooks.is_made_by_hosted_thread(lock) or _is_reentrant(lock) or not _has_free_threads(runtime)
+    return _hosted_holder(lock) is waiter and runtime.has_delayed_thread(besides=waiter) and not runtime.has_worker_threads
 
 
-class SimpleQueue(_queue.SimpleQueue, metaclass=_SimpleQueueFactory):
-    """The replacement for ``queue.SimpleQueue``."""
+def _is_reentrant(lock: Any) -> bool:
+    """Whether it is an ``RLock``, which only its holder can release."""
+    return type(lock) is not _thread.LockType
 
 
-def _new_reentrant_lock(thread: ProcessThread, original: Function) -> Any:
-    return vars(threading)["_PyRLock"]()
+def _takes_turns_with(thread: ProcessThread, runtime: Any) -> bool:
+    """Whether ``thread`` cannot go on while ``runtime`` has its turn. A simulation that another thread runs is on the real clock."""
+    return thread.runtime.kernel is runtime.kernel or runtime.driver_ident in (thread.runtime.driver_ident, thread.thread.ident)
 
 
-def _timeout_clock(thread: ProcessThread, original: Function) -> float:
-    """The clock for the timeouts of ``threading`` and ``queue``: virtual if their locks wait in virtual time, otherwise real."""
-    return original() if thread.runtime.adopts_threads else real_seconds()
+def _is_deadlocked(waiter: ProcessThread, holder: ProcessThread | None) -> bool:
+    seen = set()
+    while holder is not None and holder is not waiter and holder not in seen:
+        seen.add(holder)
+        holder = None if holder.awaited_lock is None else _hosted_holder(holder.awaited_lock)
+    return holder is waiter
 
 
-def _start_thread(thread: ProcessThread, original: Function, new_thread: threading.Thread) -> None:
-    """Replace ``Thread.start``. If possible, the runtime adopts the new thread, which means that it schedules it in virtual time."""
-    thread.check_alive()
-    runtime = thread.runtime
-    if new_thread.ident is not None:  # it was started before, so the original method raises an error
-        original(new_thread)
-    elif runtime.adopts_threads and not runs_socketserver(new_thread) and new_thread.name != KR8S_THREAD:
-        runtime.adopt(new_thread, original)
-    else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
-        vars(new_thread)["run"] = partial(_run_until_killed, runtime, new_thread.run)
-        runtime.add_unmanaged_thread(new_thread)
-        with outside_process():
-            original(new_thread)
+def _has_free_threads(runtime: Any) -> bool:
+    """Whether the interpreter has a thread that runs whether or not ``runtime`` yields."""
+    hosted = {each.thread.ident for other in open_runtimes for each in other.threads}
+    return bool(sys._current_frames().keys() - hosted - {runtime.driver_ident})
 
 
-def _run_until_killed(runtime: Any, run: Function) -> None:
-    current.owner = runtime
-    with suppress(Killed):
-        try:
-            run()
-        except Exception as error:
-            runtime.check_error(error)
-            if not runtime.is_dead and not failed_assertion(error):  # the end of the process closes its ports, and so causes errors
-                raise
+def _let_holder_finish(lock: Any, has_timeout: bool) -> None:
+    """Prevent a deadlock if the caller, such as a test or a reconcile function, runs the simulation in which the lock's holder waits."""
+    holder = _hosted_holder(lock)
+    if holder is None or holder.is_running or holder.runtime.driver_ident != _thread.get_ident() or holder.runtime.pid != os.getpid():
+        return
+    runtime = holder.runtime
+    if runtime.is_dead:
+        runtime.unwind(holder)
+    elif not runtime.is_in_round:
+        runtime.serve_held_requests(lambda: _hosted_holder(lock) is None)
+    if _hosted_holder(lock) is not holder or holder.is_running or has_timeout:
+        return
+    if _is_reentrant(lock) or not _has_free_threads(runtime):
+        cause = f"{runtime.name} holds this lock while it waits for the simulation, which cannot run until this call returns"
+        raise ProcessError(f"deadlock: {cause}; take the lock in a spawned function instead\n{holder.stack()}")
 
 
-def _join_thread(thread: ProcessThread, original: Function, other: threading.Thread, timeout: float | None = None) -> None:
-    """Replace ``Thread.join``. Wait in virtual time if a runtime schedules ``other``, and otherwise in real time."""
-    adopted = next((each for runtime in open_runtimes for each in runtime.threads if each.thread is other), None)
-    if adopted is None or adopted is thread:
-        if other.is_alive():
-            thread.begin_real_wait()
-        original(other, timeout)
-    elif thread.wait_for(lambda: adopted.is_finished, timeout):
-        original(other)
+def _acquire_module_lock(thread: ProcessThread, original: Function, module_lock: Any) -> Any:
+    """Wait for another thread's import of a module. That lock is written in Python, and knows its owner."""
+
+    def hosted_owner() -> ProcessThread | None:
+        owners = (each for runtime in open_runtimes for each in runtime.threads if each.thread.ident == module_lock.owner)
+        return next((each for each in owners if each is not thread and _takes_turns_with(each, thread.runtime)), None)
+
+    while module_lock.owner is not None and (owner := hosted_owner()) is not None:
+        if thread in _importers_awaited_by(owner):  # Python too lets one thread of a circular import see the unfinished module
+            raise vars(importlib._bootstrap)["_DeadlockError"](f"deadlock detected by {module_lock!r}")
+        _wait_for_import(thread, module_lock, owner)
+    with outside_process():
+        return original(module_lock)
 
 
-REPLACEMENTS: list[Replacement] = [
-    (threading, "_allocate_lock", lambda thread, original: ProcessLock()),
-    (threading, "RLock", _new_reentrant_lock),
-    (threading, "_time", _timeout_clock),
-    (queue, "time", _timeout_clock),
-    (threading.Thread, "start", _start_thread),
-    (threading.Thread, "join", _join_thread),
-]
-CLASSES = [(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]
+def _importers_awaited_by(thread: ProcessThread) -> Iterator[ProcessThread]:
+    while thread.awaited_importer is not None:
+        thread = thread.awaited_importer
+        yield thread
+
+
+def _wait_for_import(thread: ProcessThread, module_lock: Any, owner: ProcessThread) -> None:
+    thread.awaited_importer = owner
+    try:
+        with _woken_by_release(module_lock.lock, thread):  # the owner releases this inner lock after each change of the module's lock
+            thread.block(lambda: module_lock.owner != owner.thread.ident)
+    finally:
+        thread.awaited_importer = None
+
+
+REPLACEMENTS: list[Replacement] = [(vars(importlib._bootstrap)["_ModuleLock"], "acquire", _acquire_module_lock)]

@@ -19,7 +19,7 @@ from kubesim.hosting.threads.current import current, outside_process
 from kubesim.hosting.threads.links import End
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.hosting.threads.patches.redirect import Function, Replacement, patched_attributes
-from kubesim.hosting.threads.thread import ProcessThread
+from kubesim.hosting.threads.thread import ProcessThread, RealWait
 from kubesim.hosting.threads.variables import LOOPBACK
 
 _real_poll = select.poll
@@ -127,12 +127,26 @@ def _shut_down(thread: ProcessThread, real: Function, sock: socket.socket, how: 
 
 
 def _receive(flags_index: int, thread: ProcessThread, real: Function, sock: socket.socket, *arguments: Any, **options: Any) -> Any:
-    if sock.gettimeout() != 0 and _is_simulated(thread, sock):
+    if sock.gettimeout() != 0:
+        if not _is_simulated(thread, sock):
+            return _receive_in_real_time(thread, sock, partial(real, sock, *arguments, **options))
         _wait_for_socket(thread, sock, select.POLLIN)
     result = real(sock, *arguments, **options)
     flags = arguments[flags_index] if len(arguments) > flags_index else options.get("flags", 0)
     if (end := _ends.get(sock)) and not flags & socket.MSG_PEEK:
         end.read += result if isinstance(result, int) else len(result)
+    return result
+
+
+def _receive_in_real_time(thread: ProcessThread, sock: socket.socket, receive: Function) -> Any:
+    """Wait for another server, such as a mock."""
+    port = 0
+    if sock.family in (socket.AF_INET, socket.AF_INET6):
+        with suppress(OSError):
+            port = sock.getpeername()[1]
+    with thread.waiting(RealWait(port=port)):
+        result = receive()
+    thread.rejoin()
     return result
 
 

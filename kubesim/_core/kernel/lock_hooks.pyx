@@ -1,0 +1,317 @@
+"""Records who holds each ``Lock`` and ``RLock``, and routes a contended ``acquire`` to a Python hook, wherever the lock was made.
+
+The C function pointers of the locks' methods are replaced, as in ``clock_hooks``. Bound methods and the interpreter's specialised calls
+read that pointer at each call, so they reach the hooks too.
+
+A thread is *hosted* while ``threads.thread`` is set in it. The *holder* of a lock is ``threads.thread.reference`` for a hosted thread, and
+the ident of any other. A thread may still be inside a hook after ``uninstall``, so the originals are kept for ever.
+"""
+
+import _thread
+
+cimport cython
+from cpython.object cimport PyObject, PyTypeObject
+from cpython.pythread cimport PyThread_get_thread_ident
+from libc.stdlib cimport malloc
+
+cdef extern from "Python.h":
+    """
+    #define kubesim_definition(descriptor) (((PyMethodDescrObject*)(descriptor))->d_method)
+    #define kubesim_function_of(definition) ((void*)(definition)->ml_meth)
+    #define kubesim_set_function(definition, function) ((definition)->ml_meth = (PyCFunction)(function))
+    #define kubesim_allocator(type) ((void*)((PyTypeObject*)(type))->tp_alloc)
+    #define kubesim_set_allocator(type, function) (((PyTypeObject*)(type))->tp_alloc = (allocfunc)(function))
+    """
+    ctypedef struct PyMethodDef:
+        int ml_flags
+    PyMethodDef* kubesim_definition(object)
+    void* kubesim_function_of(PyMethodDef*)
+    void kubesim_set_function(PyMethodDef*, void*)
+    void* kubesim_allocator(object)
+    void kubesim_set_allocator(object, void*)
+    object PyDescr_NewMethod(PyTypeObject*, PyMethodDef*)
+    int METH_O, METH_NOARGS, METH_VARARGS, METH_KEYWORDS, METH_FASTCALL
+
+ctypedef object (*Allocator)(PyTypeObject*, Py_ssize_t)
+
+cdef object Lock = _thread.LockType
+cdef object RLock = _thread.RLock
+cdef object is_locked = Lock.locked
+cdef object is_owned = RLock._is_owned
+cdef void* original_allocator = kubesim_allocator(Lock)
+
+cdef object threads = None  # a ``threading.local``; None while no hooks are installed
+cdef object wait = None
+cdef dict wakers = {}
+# These are keyed by a lock's address, since a ``Condition`` drops the lock of each wait while it is held.
+cdef dict lock_holders = {}
+cdef dict rlock_holders = {}
+cdef set hosted_locks = set()  # the ``Lock`` objects that were made by hosted threads
+
+
+@cython.final
+cdef class Method:
+    """A method of a lock type, with its original C function and the hook that replaces that."""
+
+    cdef PyMethodDef* definition
+    cdef void* hook
+    cdef void* function
+
+
+cdef object copy_of(object lock_type, str name):
+    """Return a copy of a method, which never has the hook."""
+    cdef PyMethodDef* copy = <PyMethodDef*>malloc(sizeof(PyMethodDef))
+    if copy == NULL:
+        raise MemoryError
+    copy[0] = kubesim_definition(vars(lock_type)[name])[0]
+    return PyDescr_NewMethod(<PyTypeObject*>lock_type, copy)
+
+
+cdef inline object address_of(object lock):
+    return <size_t><PyObject*>lock
+
+
+cdef inline dict holders_for(object lock):
+    return lock_holders if type(lock) is Lock else rlock_holders
+
+
+cdef inline object calling_thread():
+    return None if threads is None else threads.thread
+
+
+cdef int note_holder(object lock, object thread) except -1:
+    if threads is not None:
+        holders_for(lock)[address_of(lock)] = <unsigned long>PyThread_get_thread_ident() if thread is None else thread.reference
+    return 0
+
+
+cdef object call(object method, object lock, tuple arguments, dict options):
+    if options:
+        return method(lock, *arguments, **options)
+    return method(lock, *arguments) if arguments else method(lock)
+
+
+cdef bint needs_hook(object lock, object thread) except -1:
+    """Whether the lock is taken, and its holder or the caller is a hosted thread."""
+    if threads is None or (type(lock) is Lock and not is_locked(lock)):
+        return False
+    holder = holders_for(lock).get(address_of(lock))
+    if thread is None:
+        return holder is not None and type(holder) is not int
+    return holder is not None or type(lock) is Lock
+
+
+cdef object acquire(object lock, tuple arguments, dict options):
+    original = lock_acquire if type(lock) is Lock else rlock_acquire
+    if type(lock) is not Lock and is_owned(lock):
+        return call(original, lock, arguments, options)
+    thread = calling_thread()
+    if needs_hook(lock, thread):
+        result = call(wait, lock, arguments, options)
+        if result is not NotImplemented:
+            return result
+    result = call(original, lock, arguments, options)
+    if result is True:
+        note_holder(lock, thread)
+    return result
+
+
+cdef int note_release(object lock) except -1:
+    # Another thread may have the lock already, and be waiting for the GIL. Until then the holder is unknown, and never a former one.
+    holders_for(lock).pop(address_of(lock), None)
+    if wakers:
+        for wake in tuple(wakers.get(address_of(lock), ())):
+            wake()
+    return 0
+
+
+cdef object release(object lock):
+    if type(lock) is Lock:
+        lock_release(lock)
+        note_release(lock)
+    else:
+        rlock_release(lock)
+        if not is_owned(lock):
+            note_release(lock)
+
+
+cdef object restore(object lock, object state):
+    """End a ``Condition.wait``. The original method would wait for the lock in C, so first wait until the lock is free."""
+    thread = calling_thread()
+    if thread is not None and needs_hook(lock, thread):
+        acquire(lock, (), None)
+        rlock_release(lock)
+        rlock_holders.pop(address_of(lock), None)
+    rlock_restore(lock, state)
+    note_holder(lock, thread)
+
+
+# -- the C entry points, one for each calling convention
+
+cdef object on_acquire(object lock, PyObject* arguments, PyObject* options):
+    return acquire(lock, <tuple>arguments, None if options == NULL else <dict>options)
+
+
+cdef object on_fast_acquire(object lock, PyObject** values, Py_ssize_t count, PyObject* names):
+    cdef Py_ssize_t index
+    cdef dict options = {}
+    if names != NULL:
+        for index in range(len(<tuple>names)):
+            options[(<tuple>names)[index]] = <object>values[count + index]
+    return acquire(lock, tuple([<object>values[index] for index in range(count)]), options)
+
+
+cdef object on_enter(object lock, PyObject* unused):
+    return acquire(lock, (), None)
+
+
+cdef object on_release(object lock, PyObject* unused):
+    return release(lock)
+
+
+cdef object on_fast_release(object lock, PyObject** unused, Py_ssize_t count):
+    return release(lock)
+
+
+cdef object on_release_save(object lock, PyObject* unused):
+    state = rlock_save(lock)
+    note_release(lock)
+    return state
+
+
+cdef object on_restore(object lock, PyObject* state):
+    return restore(lock, <object>state)
+
+
+cdef object on_restore_with_tuple(object lock, PyObject* arguments):
+    (state,) = <tuple>arguments
+    return restore(lock, state)
+
+
+cdef object on_allocate(PyTypeObject* lock_type, Py_ssize_t count):
+    is_hosted = calling_thread() is not None
+    lock = (<Allocator>original_allocator)(lock_type, count)
+    lock_holders.pop(address_of(lock), None)
+    if is_hosted:
+        hosted_locks.add(address_of(lock))
+    else:
+        hosted_locks.discard(address_of(lock))
+    return lock
+
+
+cdef void* hook_for(str name, int flags) except? NULL:
+    if name in ("acquire", "acquire_lock", "__enter__"):
+        if flags == METH_VARARGS | METH_KEYWORDS:
+            return <void*>on_acquire
+        if flags == METH_FASTCALL | METH_KEYWORDS:
+            return <void*>on_fast_acquire
+        if flags == METH_NOARGS:
+            return <void*>on_enter
+    elif name in ("release", "release_lock", "__exit__"):
+        if flags == METH_NOARGS or flags == METH_VARARGS:
+            return <void*>on_release
+        if flags == METH_FASTCALL:
+            return <void*>on_fast_release
+    elif name == "_release_save" and flags == METH_NOARGS:
+        return <void*>on_release_save
+    elif name == "_acquire_restore" and flags == METH_O:
+        return <void*>on_restore
+    elif name == "_acquire_restore" and flags == METH_VARARGS:
+        return <void*>on_restore_with_tuple
+    return NULL
+
+
+cdef list find_methods():
+    """Return the methods to hook, or an empty list if this version of Python has an unknown one."""
+    cdef Method method
+    names = ["acquire", "__enter__", "release", "__exit__"]
+    lock_names = names + [name for name in ("acquire_lock", "release_lock") if name in vars(Lock)]
+    found = []
+    for lock_type, type_names in ((Lock, lock_names), (RLock, names + ["_release_save", "_acquire_restore"])):
+        for name in type_names:
+            descriptor = vars(lock_type).get(name)
+            if type(descriptor) is not type(str.join):
+                return []
+            method = Method()
+            method.definition = kubesim_definition(descriptor)
+            method.function = kubesim_function_of(method.definition)
+            method.hook = hook_for(name, method.definition.ml_flags)
+            if method.hook == NULL:
+                return []
+            found.append(method)
+    return found
+
+
+cdef list methods = find_methods()
+cdef object lock_acquire, lock_release, rlock_acquire, rlock_release, rlock_save, rlock_restore
+if methods:
+    lock_acquire = copy_of(Lock, "acquire")
+    lock_release = copy_of(Lock, "release")
+    rlock_acquire = copy_of(RLock, "acquire")
+    rlock_release = copy_of(RLock, "release")
+    rlock_save = copy_of(RLock, "_release_save")
+    rlock_restore = copy_of(RLock, "_acquire_restore")
+
+
+def install(thread_local, wait_hook, waiters):
+    """Install the hooks, and return True. Return False instead if the locks of this version of Python are unknown.
+
+    Args:
+        thread_local: Its attribute ``thread`` is the calling thread if that is hosted, and otherwise None.
+        wait_hook: Gets the lock and the arguments of an ``acquire``, if the lock is taken and its holder or the caller is hosted. It
+            returns the call's result, or NotImplemented for the original method.
+        waiters: A dict from the ``id`` of a lock to functions, which are called after each release of that lock.
+
+    Raises:
+        RuntimeError: Hooks are installed already.
+    """
+    global threads, wait, wakers
+    cdef Method method
+    if threads is not None:
+        raise RuntimeError("the lock hooks are installed already")
+    if not methods:
+        return False
+    threads = thread_local
+    wait = wait_hook
+    wakers = waiters
+    for method in methods:
+        kubesim_set_function(method.definition, method.hook)
+    kubesim_set_allocator(Lock, <void*>on_allocate)
+    return True
+
+
+def uninstall():
+    """Restore the original methods, and forget all holders."""
+    global threads
+    cdef Method method
+    for method in methods:
+        kubesim_set_function(method.definition, method.function)
+    kubesim_set_allocator(Lock, original_allocator)
+    threads = None
+    lock_holders.clear()
+    rlock_holders.clear()
+    hosted_locks.clear()
+
+
+def holder_of(lock):
+    """Return the holder of a lock. It is None if the lock is free, or was acquired before ``install``."""
+    return holders_for(lock).get(address_of(lock))
+
+
+def is_taken(lock):
+    """Whether a lock is held. For an ``RLock`` that was acquired before ``install``, the answer is False."""
+    return is_locked(lock) if type(lock) is Lock else address_of(lock) in rlock_holders
+
+
+def is_made_by_hosted_thread(lock):
+    """Whether a hosted thread has made this ``Lock`` since ``install``."""
+    return type(lock) is Lock and address_of(lock) in hosted_locks
+
+
+def acquire_in_real_time(lock, seconds):
+    """Acquire a lock without the wait hook, and return False if ``seconds`` pass first."""
+    original = lock_acquire if type(lock) is Lock else rlock_acquire
+    is_acquired = original(lock, True, seconds)
+    if is_acquired:
+        note_holder(lock, calling_thread())
+    return is_acquired

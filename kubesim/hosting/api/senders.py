@@ -1,0 +1,36 @@
+"""Tells whether a thread that waits in real time waits for the sender of an open request, such as a subprocess that runs kubectl.
+
+That request may need virtual time, so the clock must then go on. For any other subprocess or server, the clock waits.
+"""
+
+import os
+from collections.abc import Collection
+
+from kubesim.hosting.external import procfs
+from kubesim.hosting.threads.thread import ProcessThread
+
+
+def awaits_sender(thread: ProcessThread, client_ports: Collection[int]) -> bool:
+    """Whether ``thread`` may be waiting for the process or the thread that has one of these ports.
+
+    A sender counts if it cannot be found among this interpreter's subprocesses, as on a system without /proc.
+    """
+    if not client_ports:
+        return False
+    wait = thread.real_wait
+    if wait is None and not procfs.is_blocked(thread.thread.native_id or 0):
+        return False
+    server_port = wait.port if wait else 0
+    owners = procfs.port_owners({server_port, *client_ports}, procfs.descendants(os.getpid()))
+    senders = {owners.get(port) for port in client_ports}
+    if server_port:  # a subprocess may be a proxy, but a mock in this interpreter is none
+        return owners.get(server_port) in senders - {None, os.getpid()}
+    if wait is not None and wait.pids is not None:
+        return bool(wait.pids) and (None in senders or not senders.isdisjoint(_awaited_pids(thread)))
+    awaited_by_others = {pid for other in thread.runtime.threads for pid in _awaited_pids(other)}
+    return bool(senders - awaited_by_others)
+
+
+def _awaited_pids(thread: ProcessThread) -> list[int]:
+    wait = thread.real_wait
+    return [pid for child in (wait and wait.pids) or () for pid in procfs.descendants(child)]

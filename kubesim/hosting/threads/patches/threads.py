@@ -1,0 +1,97 @@
+"""Patches that let a simulated process schedule the threads that it starts, and give those threads' queues the virtual clock."""
+
+import _queue
+import queue
+import threading
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from kubesim.hosting.failures import failed_assertion
+from kubesim.hosting.threads.clock import real_seconds
+from kubesim.hosting.threads.current import Killed, current, open_runtimes, outside_process
+from kubesim.hosting.threads.patches import thread_pools
+from kubesim.hosting.threads.patches.redirect import Function, Replacement
+from kubesim.hosting.threads.thread import FOR_WORKER, ProcessThread, runs_socketserver
+
+
+def _adopts_threads() -> bool:
+    return current.thread is not None and current.thread.runtime.adopts_threads
+
+
+class _SimpleQueueFactory(type):
+    """Gives processes the pure Python ``SimpleQueue``, which waits through ``Condition``.
+
+    The C implementation, on which the idle workers of a thread pool block, does not wait on a ``Lock``.
+    """
+
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if cls is not SimpleQueue:  # a subclass
+            return super().__call__(*arguments, **options)
+        return vars(queue)["_PySimpleQueue"]() if _adopts_threads() else _queue.SimpleQueue()
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        if cls is not SimpleQueue:
+            return super().__instancecheck__(instance)
+        return isinstance(instance, _queue.SimpleQueue | vars(queue)["_PySimpleQueue"])
+
+
+class SimpleQueue(_queue.SimpleQueue, metaclass=_SimpleQueueFactory):
+    """The replacement for ``queue.SimpleQueue``."""
+
+
+def _timeout_clock(thread: ProcessThread, original: Function) -> float:
+    """The clock for the timeouts of ``threading`` and ``queue``: virtual if their locks wait in virtual time, otherwise real."""
+    return original() if thread.runtime.adopts_threads else real_seconds()
+
+
+def _start_thread(thread: ProcessThread, original: Function, new_thread: threading.Thread) -> None:
+    """Replace ``Thread.start``. If possible, the runtime adopts the new thread, which means that it schedules it in virtual time."""
+    thread.check_alive()
+    runtime = thread.runtime
+    thread_pools.renew()  # the process may have imported the thread's library in this turn
+    is_shared = thread_pools.serves_whole_interpreter(new_thread)
+    if new_thread.ident is not None:  # it was started before, so the original method raises an error
+        original(new_thread)
+    elif runtime.adopts_threads and not runs_socketserver(new_thread) and not is_shared:
+        runtime.adopt(new_thread, original)
+    else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
+        vars(new_thread)["run"] = partial(_run_until_killed, runtime, new_thread.run)
+        if not is_shared:
+            runtime.add_unmanaged_thread(new_thread)
+        with outside_process():
+            original(new_thread)
+
+
+def _run_until_killed(runtime: Any, run: Function) -> None:
+    current.owner = runtime
+    with suppress(Killed):
+        try:
+            run()
+        except Exception as error:
+            runtime.check_error(error)
+            if not runtime.is_dead and not failed_assertion(error):  # the end of the process closes its ports, and so causes errors
+                raise
+
+
+def _join_thread(thread: ProcessThread, original: Function, other: threading.Thread, timeout: float | None = None) -> None:
+    """Replace ``Thread.join``. Wait in virtual time if a runtime schedules ``other``, and otherwise in real time."""
+    adopted = next((each for runtime in open_runtimes for each in runtime.threads if each.thread is other), None)
+    if adopted is None or adopted is thread:
+        if other.is_alive():
+            thread.begin_real_wait()
+        with thread.waiting(FOR_WORKER), outside_process():
+            original(other, timeout)
+        thread.rejoin()
+    elif thread.wait_for(lambda: adopted.is_finished, timeout):
+        with outside_process():
+            original(other)
+
+
+REPLACEMENTS: list[Replacement] = [
+    (threading, "_time", _timeout_clock),
+    (queue, "time", _timeout_clock),
+    (threading.Thread, "start", _start_thread),
+    (threading.Thread, "join", _join_thread),
+]
+CLASSES = [(queue, "SimpleQueue", SimpleQueue)]

@@ -1,0 +1,329 @@
+"""A process waits for a lock in virtual or in real time, according to who holds it. Other threads see no difference."""
+
+import _thread
+import ctypes
+import importlib
+import logging
+import os
+import queue
+import signal
+import sys
+import threading
+from contextlib import contextmanager
+from multiprocessing.pool import ThreadPool
+from time import monotonic, sleep
+
+import pytest
+
+from kubesim._core.kernel import lock_hooks
+from kubesim.hosting.threads import ProcessError, Processes
+from kubesim.hosting.threads.patches import locks, patched
+from kubesim.kernel import SECOND, Kernel
+
+each_lock_type = pytest.mark.parametrize("new_lock", [threading.Lock, threading.RLock], ids=["Lock", "RLock"])
+
+
+@pytest.fixture
+def processes():
+    processes = Processes(Kernel(seed=1))
+    yield processes
+    processes.close()
+    assert not locks._wakers
+
+
+def run_for(processes, seconds):
+    processes.kernel.run_due(processes.kernel.now_ns + seconds * SECOND)
+
+
+def hold(lock, seconds):
+    with lock:
+        start = monotonic()
+        sleep(seconds)
+    return start
+
+
+@contextmanager
+def in_real_thread(function, *arguments):
+    thread = threading.Thread(target=function, args=arguments)
+    thread.start()
+    try:
+        yield
+    finally:
+        thread.join()
+
+
+@each_lock_type
+def test_processes_take_turns_at_a_lock_of_the_test(processes, new_lock):
+    lock = new_lock()
+    holders = [processes.spawn(hold, lock, 10) for _ in range(3)]
+    assert [each.join() for each in holders] == [0, 10, 20]
+
+
+@each_lock_type
+def test_methods_that_were_bound_and_calls_that_were_specialised_earlier_are_hooked(processes, new_lock):
+    lock = new_lock()
+    acquire, release = lock.acquire, lock.release
+
+    def work(pause):
+        acquire()
+        pause()
+        release()
+        lock.acquire()
+        pause()
+        lock.release()
+
+    for _ in range(1000):
+        work(bool)
+    holders = [processes.spawn(lambda: (work(lambda: sleep(1)), monotonic())[1]) for _ in range(2)]
+    assert [each.join() for each in holders] == [2, 4]
+
+
+@each_lock_type
+def test_timeouts_are_virtual(processes, new_lock):
+    def impatient():
+        attempts = [lock.acquire(False), lock.acquire(timeout=0), lock.acquire(True, 4), monotonic(), lock.acquire(timeout=60), monotonic()]
+        lock.release()
+        return attempts
+
+    lock = new_lock()
+    processes.spawn(hold, lock, 10)
+    assert processes.spawn(impatient).join() == [False, False, False, 4, True, 10]
+
+
+@each_lock_type
+def test_wrong_calls_raise_the_usual_errors(processes, new_lock):
+    def errors():
+        calls = [lambda: lock.acquire(False, 1), lambda: lock.acquire(timeout=-2), lambda: lock.acquire(timeout=1e99)]
+        calls += [lambda: lock.acquire(timeout="1"), lambda: lock.acquire(when=1), new_lock().release]
+        return [error_of(call) for call in calls]
+
+    def error_of(call):
+        with pytest.raises((ValueError, OverflowError, TypeError, RuntimeError)) as caught:
+            call()
+        return caught.type
+
+    lock = new_lock()
+    expected = errors()
+    processes.spawn(hold, lock, 10)
+    assert processes.spawn(errors).join() == expected
+
+
+@each_lock_type
+def test_the_end_of_a_conditions_wait_needs_the_lock_again(processes, new_lock):
+    condition = threading.Condition(new_lock())
+
+    def wait():
+        with condition:
+            condition.wait()
+            return hold(threading.Lock(), 5)
+
+    def notify():
+        with condition:
+            condition.notify()
+            sleep(10)
+
+    waiter = processes.spawn(wait)
+    processes.spawn(notify)
+    late = processes.spawn(lambda: (sleep(12), hold(condition, 0))[1])
+    assert (waiter.join(), late.join()) == (10, 15)
+
+
+def test_a_reentrant_lock_is_held_until_its_last_release(processes):
+    def twice():
+        with lock:
+            hold(lock, 1)
+            sleep(1)
+
+    lock = threading.RLock()
+    processes.spawn(twice)
+    assert processes.spawn(hold, lock, 0).join() == 2
+
+
+def test_processes_share_a_log_handler_and_a_queue(processes):
+    class Slow(logging.Handler):
+        def emit(self, record):
+            sleep(10)
+            records.put(record.msg)
+
+    records, logger = queue.Queue(1), logging.Logger("shared")
+    logger.addHandler(Slow())
+    for text in "ab":
+        processes.spawn(logger.error, text)
+    assert processes.spawn(lambda: [(records.get(), monotonic()) for _ in "ab"]).join() == [("a", 10), ("b", 20)]
+
+
+@pytest.mark.parametrize("is_circular", [False, True])
+def test_a_process_waits_for_the_import_of_another(processes, tmp_path, monkeypatch, is_circular):
+    (tmp_path / "slow_a.py").write_text("import time\ntime.sleep(5)\nimport slow_b\ntime.sleep(5)")
+    (tmp_path / "slow_b.py").write_text("import time\ntime.sleep(10)\n" + "import slow_a" * is_circular)
+    monkeypatch.syspath_prepend(tmp_path)
+    try:
+        importers = [processes.spawn(lambda name=name: (importlib.import_module(f"slow_{name}"), monotonic())[1]) for name in "aba"]
+        assert [each.join() for each in importers] == [15, 10, 15]
+    finally:
+        for name in ("slow_a", "slow_b"):
+            sys.modules.pop(name, None)
+
+
+@each_lock_type
+@pytest.mark.parametrize("is_taken_first", [False, True])
+def test_the_clock_waits_for_a_holder_on_the_real_clock(processes, new_lock, is_taken_first):
+    def hold_in_real_time():
+        with lock:
+            is_taken.set()
+            sleep(0.02)
+
+    lock, is_taken = new_lock(), threading.Event()
+    if not is_taken_first:
+        processes.spawn(sleep, 60)  # installs the hooks
+    with in_real_thread(hold_in_real_time):
+        is_taken.wait()
+        assert processes.spawn(hold, lock, 0).join() == 0
+
+
+@pytest.mark.parametrize("holder", ["the test", "the waiter", "an ended process"])
+def test_a_thread_on_the_real_clock_may_release_a_lock_from_outside(processes, holder):
+    def wait():
+        if holder == "the waiter":
+            lock.acquire()
+        is_waiting.set()
+        return lock.acquire(), monotonic()
+
+    lock, is_waiting = threading.Lock(), threading.Event()
+    processes.spawn(sleep, 60)
+    if holder == "the test":
+        lock.acquire()
+    elif holder == "an ended process":
+        processes.spawn(lock.acquire).join()
+    with in_real_thread(lambda: (is_waiting.wait(), sleep(0.02), lock.release())):
+        assert processes.spawn(wait).join() == (True, 0)
+
+
+def test_a_thread_of_the_process_may_release_its_lock_beside_a_thread_on_the_real_clock(processes):
+    def wait():
+        lock = threading.Lock()
+        lock.acquire()
+        threading.Timer(5, lock.release).start()
+        return lock.acquire(), monotonic()
+
+    is_done = threading.Event()
+    with in_real_thread(is_done.wait):
+        try:
+            assert processes.spawn(wait).join() == (True, 5)
+        finally:
+            is_done.set()
+
+
+@each_lock_type
+def test_a_process_waits_for_the_test(processes, new_lock, monkeypatch):
+    monkeypatch.setattr(locks, "_has_free_threads", lambda runtime: False)  # earlier tests may have left some
+    lock = new_lock()
+    waiter = processes.spawn(hold, lock, 0)
+    with lock:
+        run_for(processes, 30)
+    assert waiter.join() == 30
+
+
+@each_lock_type
+def test_a_killed_holder_releases_the_lock_and_a_killed_waiter_never_takes_it(processes, new_lock):
+    lock = new_lock()
+    holder, waiter, last = (processes.spawn(hold, lock, 100) for _ in range(3))
+    run_for(processes, 5)
+    waiter.kill()
+    run_for(processes, 5)
+    holder.kill()
+    assert last.join() == 10
+
+
+def test_a_test_that_would_wait_for_ever_is_told_the_holder(processes):
+    lock = threading.RLock()
+    processes.spawn(hold, lock, 10, name="napper")
+    run_for(processes, 1)
+    assert not lock.acquire(timeout=0.001)
+    with pytest.raises(ProcessError, match=r"(?s)deadlock: napper holds this lock.*in hold"):
+        lock.acquire()
+
+
+def test_a_thread_on_the_real_clock_waits_for_a_process(processes):
+    lock, seen = threading.Lock(), []
+    holder = processes.spawn(hold, lock, 10)
+    run_for(processes, 1)
+    with in_real_thread(lambda: seen.append((lock.acquire(), processes.kernel.now_ns - processes.kernel.start_ns >= 10 * SECOND))):
+        holder.join()
+    assert seen == [(True, True)]
+
+
+def test_ctrl_c_ends_the_wait_of_the_test():
+    lock = threading.Lock()
+    interrupter = threading.Timer(0.02, signal.pthread_kill, [threading.main_thread().ident, signal.SIGINT])
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with patched(), lock, pytest.raises(KeyboardInterrupt):
+            interrupter.start()
+            lock.acquire(timeout=60)
+    finally:
+        interrupter.join()
+        signal.signal(signal.SIGINT, previous)
+
+
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
+def test_a_forked_child_of_a_process_waits_in_real_time(processes):
+    def fork():
+        if not (pid := os.fork()):
+            os._exit(7 + lock.acquire(timeout=0.001))
+        return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+    lock = threading.Lock()
+    processes.spawn(hold, lock, 10)
+    assert processes.spawn(fork).join() == 7
+
+
+@each_lock_type
+def test_other_threads_exclude_each_other_while_the_hooks_come_and_go(new_lock):
+    def count():
+        for _ in range(300):
+            with lock:
+                before = counts[0]
+                sleep(0)
+                counts[0] = before + 1
+
+    lock, counts = new_lock(), [0]
+    with in_real_thread(count), in_real_thread(count):
+        for _ in range(50):
+            with locks.installed():
+                sleep(0.0002)
+    assert counts == [600]
+
+
+def test_the_hooks_are_removed_with_the_last_process(processes):
+    def function_pointers():
+        ctypes.pythonapi.PyCFunction_GetFunction.restype = ctypes.c_void_p
+        methods = [getattr(each, name) for each in (lock, _thread.RLock()) for name in ("acquire", "release", "__enter__", "__exit__")]
+        return [ctypes.pythonapi.PyCFunction_GetFunction(ctypes.py_object(each)) for each in methods]
+
+    lock = threading.Lock()
+    before = function_pointers()
+    assert {*processes.spawn(function_pointers).join()}.isdisjoint(before)
+    assert function_pointers() == before
+    with lock:
+        assert lock_hooks.holder_of(lock) is None
+
+
+def test_a_process_runs_on_a_python_with_unknown_locks(processes, monkeypatch):
+    monkeypatch.setattr(lock_hooks, "install", lambda *_: False)
+    assert processes.spawn(lambda: (hold(threading.Lock(), 5), monotonic())).join() == (0, 5)
+
+
+def test_a_thread_pool_of_multiprocessing_follows_the_clock(processes):
+    def main():
+        with ThreadPool(2) as pool:
+            pool.map(sleep, [10, 10, 10], chunksize=1)
+        pool = ThreadPool(1)
+        result = pool.apply_async(sleep, [5])
+        result.wait(1)
+        is_ready = result.ready()
+        pool.close()
+        pool.join()
+        return is_ready, monotonic()
+
+    assert processes.spawn(main).join() == (False, 25)
