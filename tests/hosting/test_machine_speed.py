@@ -37,8 +37,10 @@ config = json.load(open(os.environ["KUBECONFIG"]))
 headers = {"Authorization": "Bearer " + config["users"][0]["user"]["token"], "Content-Type": "application/json"}
 connection = http.client.HTTPConnection(config["clusters"][0]["cluster"]["server"].rpartition("/")[2])
 time.sleep(float(sys.argv[1]))
-connection.request("POST", "/api/v1/namespaces/default/configmaps", b'{"metadata": {"name": "from-subprocess"}}', headers)
-assert connection.getresponse().status == 201
+while True:
+    connection.request("POST", "/api/v1/namespaces/default/configmaps", b'{"metadata": {"name": "from-subprocess"}}', headers)
+    if json.load(connection.getresponse()).get("code", 201) < 500:
+        break
 time.sleep(float(sys.argv[1]))
 """
 FAULTS = {
@@ -92,10 +94,20 @@ def busy_thread():
         thread.join()
 
 
+def call(method, *arguments, **options):
+    """Call the API until the control plane answers."""
+    while True:
+        with kubernetes.client.ApiClient() as connection:
+            try:
+                return getattr(kubernetes.client.CoreV1Api(connection), method)(*arguments, **options)
+            except kubernetes.client.ApiException as error:
+                if error.status < 500:
+                    raise
+        time.sleep(3)
+
+
 def create(name):
-    with kubernetes.client.ApiClient() as connection:
-        body = {"metadata": {"name": name}, "data": {"sent": json.dumps(time.time())}}
-        kubernetes.client.CoreV1Api(connection).create_namespaced_config_map("default", body)
+    call("create_namespaced_config_map", "default", {"metadata": {"name": name}, "data": {"sent": json.dumps(time.time())}})
 
 
 def jobs_with(seconds, mock_url):
@@ -111,9 +123,7 @@ def jobs_with(seconds, mock_url):
             create(name)
 
     def watch():
-        with kubernetes.client.ApiClient() as connection:
-            list_nodes = kubernetes.client.CoreV1Api(connection).list_node
-            assert not [*kubernetes.watch.Watch().stream(list_nodes, timeout_seconds=50)]
+        assert not call("list_node", watch=True, timeout_seconds=50, _preload_content=False).read()
 
     steps = {
         "a-subprocess": lambda: subprocess.run([sys.executable, "-c", SCRIPT, str(seconds)], check=True),

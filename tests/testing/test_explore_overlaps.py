@@ -56,8 +56,8 @@ def test_two_handlers_that_take_the_same_port_are_found_and_replayed():
 
 
 EXCLUSIONS = {
-    "Lock": {"new_guard": lambda: threading.Lock()},  # noqa: PLW0108 (the name is patched later)
-    "RLock": {"new_guard": lambda: threading.RLock()},  # noqa: PLW0108 (the name is patched later)
+    "Lock": {"new_guard": threading.Lock},
+    "RLock": {"new_guard": threading.RLock},
     "max_workers": {"max_workers": 1},
     "executor": {"executor": ThreadPoolExecutor(1)},
     "resourceVersion": {"is_conditional": True},
@@ -75,7 +75,7 @@ def test_a_lock_from_outside_the_operator_does_not_hang():
     assert explore(allocating(lambda: LOCK_OF_THE_TEST), faults="slow", budget=0).passed == 2
 
 
-@pytest.mark.parametrize("exclusion", ["Lock", "RLock", "max_workers"])
+@pytest.mark.parametrize("exclusion", ["Lock", "RLock", "Semaphore", "max_workers"])
 def test_a_handler_may_sleep_while_it_excludes_the_others(exclusion):
     with Cluster(nodes=1) as cluster:
         allocating(pause_seconds=10, **EXCLUSIONS[exclusion])(cluster)

@@ -51,6 +51,8 @@ class ProcessThread:
         loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
         awaited_lock: The lock for which the thread waits in virtual time, if any.
         awaited_importer: The thread for whose import of a module it waits, if any.
+        semaphores: Those whose ``with`` block it is in.
+        awaited_semaphore: The one whose ``with`` block it is about to enter, if any.
         reference: Stands for the thread as the holder of a lock, which must not keep its process in memory.
         origin: The call site of the ``run_in_executor`` for which the thread works.
     """
@@ -65,6 +67,8 @@ class ProcessThread:
         self.loop: Any = None
         self.awaited_lock: Any = None
         self.awaited_importer: ProcessThread | None = None
+        self.semaphores: list[threading.Semaphore] = []
+        self.awaited_semaphore: threading.Semaphore | None = None
         self.reference = weakref.ref(self)
         self.origin: CallSite = ()
         self._is_ready: Callable[[], object] = lambda: True  # the condition that the blocked thread waits for

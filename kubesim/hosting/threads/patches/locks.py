@@ -139,14 +139,49 @@ def _awaits_signal_in_virtual_time(lock: Any, waiter: ProcessThread) -> bool:
     """Decide for a lock that its holder cannot release, as in a ``Condition``. Nothing tells which thread will.
 
     A spawned function's threads are all on the virtual clock, but a lock from outside may be meant for a thread on the real clock.
-    A kopf operator's own threads are on the real clock, so its handlers yield only while another handler's request is delayed.
+    A kopf operator's own threads are on the real clock, so its handlers yield only for a semaphore's holder or a delayed request.
     """
     runtime = waiter.runtime
     if waiter.real_wait is FOR_WORKER:
         return False
     if runtime.adopts_threads:
         return lock_hooks.is_made_by_hosted_thread(lock) or _is_reentrant(lock) or not _has_free_threads(runtime)
-    return _hosted_holder(lock) is waiter and runtime.has_delayed_thread(besides=waiter) and not runtime.has_worker_threads
+    if _hosted_holder(lock) is not waiter:
+        return False
+    return _has_hosted_semaphore_holder(waiter) or (runtime.has_delayed_thread(besides=waiter) and not runtime.has_worker_threads)
+
+
+def _has_hosted_semaphore_holder(waiter: ProcessThread) -> bool:
+    """Whether ``waiter`` waits for a semaphore that another thread of the simulation has, or has been woken to take."""
+    semaphore = waiter.awaited_semaphore
+    if semaphore is None:
+        return False
+    for each in _hosted_threads():
+        is_next = each.awaited_semaphore is semaphore and each.awaited_lock is not None and not lock_hooks.is_taken(each.awaited_lock)
+        if each is not waiter and (is_next or semaphore in each.semaphores) and _takes_turns_with(each, waiter.runtime):
+            return True
+    return False
+
+
+def _enter_semaphore(thread: ProcessThread, original: Function, semaphore: threading.Semaphore, *arguments: Any, **options: Any) -> Any:
+    """Note the holder of a semaphore. Only a ``with`` block makes one, since ``acquire`` may also wait for another thread's signal."""
+    thread.awaited_semaphore = semaphore
+    try:
+        is_acquired = original(semaphore, *arguments, **options)
+    finally:
+        thread.awaited_semaphore = None
+    thread.semaphores.append(semaphore)
+    return is_acquired
+
+
+def _exit_semaphore(thread: ProcessThread, original: Function, semaphore: threading.Semaphore, *error: object) -> None:
+    if semaphore in thread.semaphores:
+        thread.semaphores.remove(semaphore)
+    original(semaphore, *error)
+
+
+def _hosted_threads() -> list[ProcessThread]:
+    return [each for runtime in open_runtimes for each in runtime.threads]
 
 
 def _is_reentrant(lock: Any) -> bool:
@@ -169,7 +204,7 @@ def _is_deadlocked(waiter: ProcessThread, holder: ProcessThread | None) -> bool:
 
 def _has_free_threads(runtime: Any) -> bool:
     """Whether the interpreter has a thread that runs whether or not ``runtime`` yields."""
-    hosted = {each.thread.ident for other in open_runtimes for each in other.threads}
+    hosted = {each.thread.ident for each in _hosted_threads()}
     return bool(sys._current_frames().keys() - hosted - {runtime.driver_ident})
 
 
@@ -194,7 +229,7 @@ def _acquire_module_lock(thread: ProcessThread, original: Function, module_lock:
     """Wait for another thread's import of a module. That lock is written in Python, and knows its owner."""
 
     def hosted_owner() -> ProcessThread | None:
-        owners = (each for runtime in open_runtimes for each in runtime.threads if each.thread.ident == module_lock.owner)
+        owners = (each for each in _hosted_threads() if each.thread.ident == module_lock.owner)
         return next((each for each in owners if each is not thread and _takes_turns_with(each, thread.runtime)), None)
 
     while module_lock.owner is not None and (owner := hosted_owner()) is not None:
@@ -220,4 +255,8 @@ def _wait_for_import(thread: ProcessThread, module_lock: Any, owner: ProcessThre
         thread.awaited_importer = None
 
 
-REPLACEMENTS: list[Replacement] = [(vars(importlib._bootstrap)["_ModuleLock"], "acquire", _acquire_module_lock)]
+REPLACEMENTS: list[Replacement] = [
+    (vars(importlib._bootstrap)["_ModuleLock"], "acquire", _acquire_module_lock),
+    (threading.Semaphore, "__enter__", _enter_semaphore),
+    (threading.Semaphore, "__exit__", _exit_semaphore),
+]
