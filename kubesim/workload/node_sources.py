@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 EXPECTED_FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'
 TABLE_HEADER = re.compile(r'"?\w[\w ]*"?[,;\t][^:\n]*\n')
+# After any comments and blank lines. It has no colon, so it cannot begin a YAML mapping.
+SPACED_HEADER = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\r?\n)* *(\w[^\s:]*(?: +[^\s:]+)+) *\r?\n")
 SIZE_HEADER = re.compile(r"cpu|cores|mem|ram[\W_]*([kmgt](i|ib|b)|bytes)\W*$", re.IGNORECASE)  # matches a header for CPUs or memory
 OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "template"))
 
@@ -92,7 +94,16 @@ def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:
     if is_aligned_table(text):
         refuse_kubectl_text(text, source)  # `kubectl top` has columns for CPU and memory too, but they are no sizes
         return _row_nodes([Item(source, row) for row in aligned_rows(text, source)], source, warn)
+    if _has_spaced_header(text) and Path(path).is_file():
+        refuse_kubectl_text(text, source)
+        return _read_table(path, warn)
     return parse_nodes(text, source, warn)
+
+
+def _has_spaced_header(text: str) -> bool:
+    """Whether a text begins with column names between spaces, as "name cpu memory" does, of which one is a size."""
+    header = SPACED_HEADER.match(text)
+    return header is not None and any(map(SIZE_HEADER.search, header[1].split()))
 
 
 def parse_nodes(text: str, source: str = files.INLINE, warn: Warn = warnings.warn) -> list[Object]:

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 
-from kubesim import read_trace
+from kubesim import read_trace, replay
 from kubesim.workload.node_sources import make_nodes
 
 pytestmark = pytest.mark.slow
@@ -160,3 +160,20 @@ def test_integer_categories_with_a_null_in_a_table_of_numbers(duration_type, tmp
     table = {"arrival": ([4, 5], pa.int64()), "duration": ([7, 60], duration_type), "cpu": ([1, 2], pa.int64()), "owner": owners}
     frame = pa.table({header: pa.array(*column) for header, column in table.items()}).to_pandas()
     assert jobs_of(frame) == jobs_of(write_csv(table, tmp_path / "table.csv"))
+
+
+@pytest.mark.parametrize("start", ["", "# the lab's nodes\n\n"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+def test_a_nodes_file_may_have_single_spaces(tmp_path, start, line_end):
+    path = tmp_path / "nodes.txt"
+    path.write_bytes(f"{start}name cpu memory_gib\nsmall 4 8\nlarge 8 16\n".replace("\n", line_end).encode())
+    assert [node["status"]["capacity"]["cpu"] for node in make_nodes(path)] == ["4", "8"]
+
+
+def test_a_pandas_column_of_string_views_may_have_nulls():
+    pd = pytest.importorskip("pandas")
+    pa = pytest.importorskip("pyarrow")
+    owners = pa.array(["ada", None], pa.string_view())
+    table = pa.table({"arrival": [0, 1], "duration": [5, 5], "cpu": [1, 1], "owner": owners})
+    for source in (table, table.to_pandas(types_mapper=pd.ArrowDtype)):
+        assert replay(source, nodes=1).jobs["owner"] == ["ada", ""]

@@ -144,6 +144,8 @@ def _frame_columns(frame: Any, layout: _Layout) -> list[Any] | None:
             matrix = frame.to_numpy().T  # this is much quicker than taking the columns one by one
     except (FloatingPointError, ValueError):  # among integer categories, pandas would make up an integer for a null
         return None
+    except NotImplementedError:  # it cannot convert Arrow's string views with a null
+        return None
     if matrix.dtype.kind == "i":
         return list(matrix)
     dtypes = frame.dtypes.tolist()

@@ -89,5 +89,5 @@ def check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
         if not frame.rows_before:  # only the first piece warns
             remedy = column.option(field, unit)
             if unit == units.OPEN_UNIT:
-                remedy += f"; {units.HOW_TO_FILL_UNIT}"
+                remedy += f"; {units.unit_choices(field)}"
             warn(f"{where}: column {units.assumption(column, field)}, but its values suggest another unit, as in {remedy}")

@@ -95,7 +95,7 @@ def from_memory(table: Any, source: str = "<rows>", piece: Piece = WHOLE_TABLE) 
 def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
     """Return (name, values) for each column. Libraries are recognized by their attributes, so that none has to be imported."""
     if hasattr(table, "iloc"):  # pandas
-        return [(name, _exact(column, column.to_numpy())) for name, column in table.items()]
+        return [(name, _exact(column, lambda each: each.to_numpy())) for name, column in table.items()]
     if hasattr(table, "column_names"):
         return list(zip(table.column_names, map(_arrow_values, table.columns)))
     if isinstance(table, np.ndarray) and table.dtype.names and table.ndim == 1:
@@ -116,7 +116,7 @@ def _column_values(column: Any) -> Any:
         return _arrow_values(column) if hasattr(column, "to_pylist") else column
     if hasattr(column.dtype, "is_nested") and column.dtype.is_nested():  # of a struct of polars, numpy would lose the keys
         return column.to_list()
-    return _exact(column, np.asarray(column))
+    return _exact(column, np.asarray)
 
 
 def _arrow_values(column: Any) -> Any:
@@ -133,17 +133,18 @@ def _arrow_values(column: Any) -> Any:
     return column.to_pylist() if column.null_count and _may_be_rounded(array, column.type) else array
 
 
-def _exact(column: Any, array: Any) -> Any:
-    """Return ``array``, which is the column as numpy has it, or the column's own values if that has lost digits or empty cells."""
+def _exact(column: Any, to_numpy: Callable[[Any], Any]) -> Any:
+    """Return the column as numpy has it, or the column's own values if that loses digits or empty cells."""
+    dtype = column.dtype
+    if hasattr(dtype, "pyarrow_dtype"):  # pandas keeps this column in Arrow, and cannot convert every type, such as string views
+        return _arrow_values(getattr(column, "array", column).__arrow_array__())
+    array = to_numpy(column)
     if isinstance(column, np.ndarray):
         if hasattr(column, "mask") and np.any(column.mask):
             return [None if is_masked else value for value, is_masked in zip(array, np.ma.getmaskarray(column))]
         return array
-    dtype = column.dtype
     if isinstance(dtype, np.dtype):
         return array
-    if hasattr(dtype, "pyarrow_dtype"):  # pandas keeps this column in Arrow
-        return _arrow_values(getattr(column, "array", column).__arrow_array__())
     return list(column) if _may_be_rounded(array, dtype) else array
 
 

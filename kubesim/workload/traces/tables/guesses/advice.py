@@ -52,8 +52,9 @@ def demand_advice(found: Found, unknown: Sequence[TitledColumn], demands: Demand
     chosen, _ = _one_column_per_field(demands)
     remarks = _interpret_count(found, chosen, unknown)
     options, _ = _mapping_options(found, chosen)
-    if any(f":{units.OPEN_UNIT}" in option for option in options):
-        remarks += f"{units.HOW_TO_FILL_UNIT}; "
+    for field, column in {**found, **chosen}.items():
+        if column.option(field, units.OPEN_UNIT) in options:
+            remarks += f"{units.unit_choices(field)}; "
     return f"{remarks}{_CHECK}{' '.join(options)}"
 
 
@@ -87,7 +88,7 @@ def _interpret_count(found: Found, chosen: dict[str, TitledColumn], unknown: Seq
 
 def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
     """Return an option for each chosen column, and for each known one that needs a unit; and remarks on the units that are guessed."""
-    option_units = {field: units.unit_in_title(column.title, field) for field, column in chosen.items()}
+    option_units = {field: units.unit_to_propose(column, field) for field, column in chosen.items()}
     columns = {**found, **{field: column._replace(unit=option_units[field]) for field, column in chosen.items()}}
     option_units |= units.doubtful_units(columns)
     options = []
@@ -98,7 +99,7 @@ def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
             options.append(column.option(field, unit))
         has_bare_numbers = not column.unit and column.sample().size
         if unit == units.OPEN_UNIT:
-            remarks += f"nothing states the unit of {column.title!r}, so {units.HOW_TO_FILL_UNIT}; "
+            remarks += f"{units.how_to_fill_unit(column, field)}; "
         elif has_bare_numbers and (unit or field in ("arrival", "duration")):  # for a time, even the default of seconds is a guess
             remarks += f"with the options below, {units.assumption(column, field, unit)}; "
     if columns.keys() & ("nodes", "tasks_per_node"):

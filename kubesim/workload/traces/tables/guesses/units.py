@@ -37,7 +37,7 @@ TIME_FORMATS = (" %H:%M:%S", " %H:%M", " %H:%M:%S.%f", " %I:%M:%S %p", " %I:%M %
 _TIME_FIELDS = ("arrival", "duration", "start", "end")
 TIME_WORDS = {  # a unit -> a pattern for its names in a title
     "ns": "ns|nanos|nanosecs?|nanoseconds?",
-    "us": "us|micros|microsecs?|microseconds?",
+    "us": "us|\u00b5s|\u03bcs|micros|microsecs?|microseconds?",
     "ms": "ms|msecs?|millis|millisecs?|milliseconds?",
     "s": "s|secs?|seconds?",
     "min": "m|mins?|minutes?",
@@ -51,7 +51,13 @@ UNIX_MILLISECONDS_MIN = 1e11
 UNIX_TIME_UNITS = ((1e17, "ns"), (1e14, "us"), (UNIX_MILLISECONDS_MIN, "ms"))  # the least value of a Unix time in each
 USUAL_MEMORY_BYTES_MIN = 2**24  # if a typical request is smaller, it is probably not in bytes
 OPEN_UNIT = "UNIT"  # in an option, for the user to replace
-HOW_TO_FILL_UNIT = f"replace {OPEN_UNIT} by B, KiB, MiB, GiB or the like, or by machine for fractions of one, as the cpu may then be too"
+# The brackets at the end of a title, as in "Duration (ticks)".
+_STATED_UNIT = re.compile(r"[(\[（]\s*([^()\[\]（）]+?)\s*[)\]）]\s*$")
+_CLOCK_UNITS = {"min": r"h[a-z]*:m[a-z]*", "sec": r"m[a-z]*:s[a-z]*"}  # the unit of the second number -> a pattern, as for "hh:mm"
+_PLAIN_COUNTS = {"cpu": r"v?cpus?|cores?|count|n|#", "gpu": r"gpus?|cards?|count|n|#"}  # these name a field's default unit
+_UNIT_EXAMPLES = {"cpu": "m, or a factor such as 1 or 0.01", "gpu": "a factor such as 1 or 0.01"}
+_UNIT_EXAMPLES |= dict.fromkeys(_TIME_FIELDS, "ns, us, ms, s, min, h or d, or by the seconds of one unit")
+_UNIT_EXAMPLES["memory"] = "B, KiB, MiB, GiB or the like, or by machine for fractions of one, as the cpu may then be too"
 HUNDREDTHS = "0.01"  # an option takes a factor in place of a unit
 WEEK_SECONDS = 604_800
 SPAN_SECONDS_MAX = SPAN_NS_MAX / SECOND
@@ -63,6 +69,54 @@ def unit_in_title(title: str, field: str) -> str:
         if any(re.fullmatch(pattern, word) for word in words(title)):
             return unit
     return ""
+
+
+def unit_to_propose(column: TitledColumn, field: str) -> str:
+    """Return the unit for the option that maps a column: its title's, ``OPEN_UNIT`` if that states an unknown one, or ""."""
+    stated = _stated_unit(column.title)
+    if not stated:
+        return unit_in_title(column.title, field)
+    if not column.sample().size:  # a text has its own unit, unless it is like 1:30
+        clock_unit = _clock_unit(column) if field in _TIME_FIELDS else ""
+        return clock_unit or ("" if ":" in stated else unit_in_title(column.title, field))
+    if ":" in stated:
+        return OPEN_UNIT
+    if known := unit_in_title(column.title, field):
+        return known
+    has_unit = field in UNIT_WORDS or field in _PLAIN_COUNTS
+    is_unknown = has_unit and not re.fullmatch(_PLAIN_COUNTS.get(field, ""), stated)
+    return OPEN_UNIT if is_unknown else ""
+
+
+def _stated_unit(title: str) -> str:
+    found = _STATED_UNIT.search(title.lower())
+    return found[1] if found else ""
+
+
+def _clock_unit(column: TitledColumn) -> str:
+    """Return the unit of the second number in times such as 12:34, or "" if the column has none. A title without a unit means seconds."""
+    if not any(re.fullmatch(r"\d+:\d\d", text) for text in column.cells.head.texts()):
+        return ""
+    stated = _stated_unit(column.title)
+    if not stated:
+        return "sec"
+    named = next((unit for unit, pattern in _CLOCK_UNITS.items() if re.fullmatch(pattern, stated)), "")
+    if named or ":" in stated:
+        return named or OPEN_UNIT
+    unit = unit_in_title(column.title, "duration")
+    return unit if unit in ("s", "min") else OPEN_UNIT
+
+
+def how_to_fill_unit(column: TitledColumn, field: str) -> str:
+    """Say why the unit of a column is left to the user, and what it can be."""
+    if _stated_unit(column.title):
+        return f"the unit of {column.title!r} is not known, so {unit_choices(field)}"
+    return f"nothing states the unit of {column.title!r}, so {unit_choices(field)}"
+
+
+def unit_choices(field: str) -> str:
+    """Say by what the user can replace ``OPEN_UNIT``."""
+    return f"replace {OPEN_UNIT} by {_UNIT_EXAMPLES[field]}"
 
 
 def without_unit(title: str, field: str) -> str:
@@ -111,8 +165,7 @@ def _duration_unit(column: TitledColumn, clock_unit: str) -> str:
     """Return the clock's unit if that is finer than seconds, or else one in which a typical job has a plausible duration."""
     values = column.sample()
     if not values.size:
-        has_minutes_and_seconds = any(re.fullmatch(r"\d+:\d\d", text) for text in column.cells.head.texts())  # such as 12:34
-        return "sec" if has_minutes_and_seconds else ""
+        return _clock_unit(column)
     if clock_unit in ("ms", "us", "ns"):
         return clock_unit
     median = _median(values)
