@@ -16,7 +16,8 @@ import orjson
 from kubesim._core.tables.csv_rows import cell_texts, join_rows
 from kubesim.results.columns import Column, DictEncoded, object_array
 
-FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")  # a spreadsheet may run a cell that starts with one of these
+# A spreadsheet may run a cell that starts with one of these. The last four are the full-width forms of the first four.
+FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r", "\uff1d", "\uff0b", "\uff0d", "\uff20")
 CellReader = Callable[[slice], bytes | list[str]]  # returns some rows of a column, as ``join_rows`` takes them
 
 

@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kubesim import replay
 from kubesim._core.tables.csv_rows import join_rows
-from kubesim.results import Table, archive
+from kubesim.results import Results, Table, archive
 from kubesim.results.columns import DictEncoded, as_list
 from kubesim.results.csv_files import cell_text, write_csv
 
@@ -59,3 +60,11 @@ def test_saved_columns_that_differ_in_one_value_stay_different(tmp_path):
     table = Table({"a": np.array([1, 2, 3]), "b": np.array([1, 2, 4]), "c": np.array([1, 2, 3])})
     archive.write(tmp_path / "tables.zip", {"pods": table})
     assert archive.read(tmp_path / "tables.zip")["pods"] == table
+
+
+@pytest.mark.parametrize("sign", "\uff1d\uff0b\uff0d\uff20")
+def test_a_full_width_formula_is_guarded_in_csv_and_loaded_unchanged(tmp_path, sign):
+    owner = f"{sign}1+1"
+    replay({"arrival": [0], "duration": [5], "cpu": [1], "owner": [owner]}, nodes=1).save(tmp_path / "run")
+    assert f",'{owner}," in (tmp_path / "run/jobs.csv").read_text(encoding="utf-8")
+    assert Results.load(tmp_path / "run").jobs["owner"] == [owner]

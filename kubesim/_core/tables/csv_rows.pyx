@@ -29,7 +29,7 @@ cdef bint is_plain(str text) except -1:
         return True
     # These may begin a spreadsheet's formula.
     character = text[0]
-    return character not in " =+-@\t"
+    return character not in " =+-@\t\uff1d\uff0b\uff0d\uff20"
 
 
 @cython.overflowcheck(False)  # Cython would pass the pointers to a check of integers, which gcc 14 refuses
