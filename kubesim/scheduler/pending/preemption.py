@@ -10,7 +10,7 @@ from typing import NamedTuple
 from kubesim.api.kinds.priorityclass import USER_PRIORITY_MAX
 from kubesim.api.resources import PODS
 from kubesim.scheduler.pending.cause import HIGHER_PRIORITY
-from kubesim.scheduler.pending.remaining import is_daemon
+from kubesim.scheduler.pending.remaining import is_daemon, workload_of
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo
 
 
@@ -22,12 +22,14 @@ class Shortfall(NamedTuple):
     rows: Ints
     missing: Ints
 
-    def can_be_freed_at(self, priority: int) -> bool:
-        """Whether one of the nodes would have enough if its Pods of a lower priority were preempted."""
+    def can_be_freed_at(self, priority: int, spared_workload: str = "") -> bool:
+        """Whether one of the nodes would have enough if its Pods of a lower priority were preempted, apart from one workload's."""
         if not self.table.has_pods_below(priority):
             return False
         for row, missing in zip(self.rows.tolist(), self.missing.tolist()):
             victims = [each for each in self.table.pods[row].values() if each.facts.priority < priority]
+            if spared_workload:
+                victims = [each for each in victims if workload_of(each) != spared_workload]
             freed = len(victims) if self.resource == PODS else sum(each.facts.requests.real.get(self.resource, 0) for each in victims)
             if freed >= missing:
                 return True
@@ -58,7 +60,8 @@ def policy_hint(pod: PodInfo, shortfall: Shortfall) -> str:
 def priority_hint(pod: PodInfo, shortfall: Shortfall) -> str:
     """Advise a higher priority if a PriorityClass of the user's could make room. Return "" otherwise."""
     is_high_enough = shortfall.can_be_freed_at(pod.facts.priority)
-    if is_high_enough or not shortfall.can_be_freed_at(USER_PRIORITY_MAX):
+    # The class goes into the template, so the workload's other replicas get it too.
+    if is_high_enough or not shortfall.can_be_freed_at(USER_PRIORITY_MAX, spared_workload=workload_of(pod)):
         return ""
     policy = " and preemptionPolicy: PreemptLowerPriority" if _never_preempts(pod) else ""
     return f"{HIGHER_PRIORITY}{policy}, so that other Pods make room"

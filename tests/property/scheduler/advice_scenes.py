@@ -215,6 +215,13 @@ class Scene:
         self.occupy_home()
         return "spec.priorityClassName", "pods"
 
+    def plant_replicas_at_pod_limit(self):
+        for node in self.home:
+            node["status"]["capacity"]["pods"] = "1"
+        self.workload["spec"]["replicas"] = len(self.home) + 1
+        self.container["resources"]["requests"]["cpu"] = "100m"
+        return "spec.priorityClassName", "pods"
+
     def plant_surplus_replica(self):
         planted = self.fill_home()
         self.workload["spec"]["replicas"] += 1
