@@ -24,8 +24,12 @@ CAPACITY_FIELDS = ("capacity", "allocatable")
 
 def has_node_stages(apiserver: ApiClient, objects: Sequence[Decoded]) -> bool:
     """Return whether the cluster or the manifest has a kwok Stage for Nodes. If so, Stages update the Nodes and no kubelets start."""
-    stages = [*apiserver.peek_all(STAGES), *(each.object for each in objects if each.key[0] == STAGES)]
-    return any(value_at(stage, "spec.resourceRef.kind") == "Node" for stage in stages)
+    return any(value_at(stage, "spec.resourceRef.kind") == "Node" for stage in stages_of(apiserver, objects))
+
+
+def stages_of(apiserver: ApiClient, objects: Sequence[Decoded]) -> list[Object]:
+    """Return the kwok Stages of the cluster and of the manifest."""
+    return [*apiserver.peek_all(STAGES), *(each.object for each in objects if each.key[0] == STAGES)]
 
 
 def without_builder_defaults(apiserver: ApiClient, decoded: Decoded, warnings: list[Problem]) -> Decoded:

@@ -18,7 +18,7 @@ from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOK
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.requests import Request, delete
-from kubesim.cluster import applied_devices, applied_nodes, applied_storage
+from kubesim.cluster import applied_devices, applied_nodes, applied_storage, kwok_annotations
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
 from kubesim.cluster.decode import Decoded, Decoder, Key
@@ -103,6 +103,7 @@ class Applier:
             warnings += map(each.item.warning, requests[each.position].options.get("warnings", ()))
         warnings += applied_nodes.unknown_node_warnings(self._apiserver, objects)
         warnings += applied_devices.device_warnings(self._apiserver, objects)
+        warnings += kwok_annotations.unread_annotation_warnings(self._apiserver, objects)
         return [stored[position] for position in sorted(stored)]
 
     def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:

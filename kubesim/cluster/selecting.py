@@ -1,5 +1,6 @@
 """Look up nodes and other objects for the methods of ``Cluster``. These reads send no request, so they cannot affect the simulation."""
 
+import re
 from collections.abc import Callable, Sequence
 from difflib import get_close_matches
 
@@ -45,6 +46,12 @@ class PastObjects:
 Reader = ApiClient | PastObjects
 
 
+def _is_long_form(known: str, name: str) -> bool:
+    """Whether a node's name is ``name`` with a domain, or with other leading zeros, as node-001 is for node-1."""
+    leading_zeros = re.compile(r"(?<!\d)0+(?=\d)")
+    return known.startswith(f"{name}.") or leading_zeros.sub("", known) == leading_zeros.sub("", name)
+
+
 def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: selectors.SelectorSource = "") -> list[str]:
     """The named nodes, or those that match a label selector. Raises ValueError unless there is at least one and all exist."""
     selector = selectors.as_text(selector)
@@ -53,7 +60,7 @@ def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: selectors
     for name in names:
         if apiserver.peek("nodes", "", name) is None:
             known = [name_of(node) for node in apiserver.peek_all("nodes")]
-            similar = [each for each in known if each.startswith(f"{name}.")] or get_close_matches(str(name), known, 1)
+            similar = [each for each in known if _is_long_form(each, str(name))] or get_close_matches(str(name), known, 1)
             hint = f", such as {(similar or known)[0]}" if known else ""
             raise ValueError(f"there is no node called {name!r}; expected one of the {len(known)} nodes of this cluster{hint}")
     if names:

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from kubesim import ApiError, Cluster
+from kubesim.testing import builders
 from tests.snapshot.objects import budget, deployment, placements, pod
 
 pytestmark = pytest.mark.slow
@@ -131,3 +132,9 @@ def test_a_node_removed_while_its_kubelet_registers_stays_away(pause):
     cluster.remove_node(removed)
     cluster.run_for("5s").run_until(f"Node {kept} Ready")
     assert removed not in [node["metadata"]["name"] for node in cluster.list("Node")]
+
+
+def test_an_unknown_node_name_is_pointed_to_its_padded_form():
+    cluster = Cluster([builders.node(name) for name in ("node-100", "node-010", "node-001")])
+    with pytest.raises(ValueError, match="such as node-001"):
+        cluster.drain("node-1")
