@@ -55,6 +55,7 @@ def replay(
     shared.check_output(output, table_format)
     from kubesim.drive.session import infrequent_gc
     from kubesim.studies.replay.synthetic import generate_trace
+    from kubesim.studies.sampling_note import peak_node_count, sampling_note
     from kubesim.studies.workload import read_workload
 
     click.get_current_context().with_resource(infrequent_gc())
@@ -63,14 +64,16 @@ def replay(
         seed = options.get("seed", 0)
         source = trace if generate is None else generate_trace(generate, seed)
         workload = read_workload(source, nodes=options.get("nodes"), status=status, cluster_options=options, **inputs)
-        run = workload.start(workload.configure(options), seed)
+        config = workload.configure(options)
+        run = workload.start(config, seed)
     with ReplayProgress(run.player) as progress:  # the player submits the jobs of the trace
         pending = run.play(progress.update)
     digest = run.digest if as_json else ""
     del run, progress  # the tables can then use the run's memory
     results = pending.build()
     title = f"kubesim replay {trace or f'--generate {generate}'}"
-    shared.save_output(output, table_format, results, report, lambda: results.report(title))
+    sampling = sampling_note(config, peak_node_count(results))
+    shared.save_output(output, table_format, results, report, lambda: replace(results.report(title), answer=_answer(results, sampling)))
     print_warnings(results.warnings)
     if as_json:
         # The mode says whether a whole cluster was simulated or only its scheduler. The digest is a hash that equal runs share.
@@ -81,10 +84,11 @@ def replay(
         summary["reading"] = results.reading and results.reading.to_dict()
         summary["accounting"] = list(results.accounting)
         summary["scheduler_routes"] = results.scheduler_routes and asdict(results.scheduler_routes)
+        summary |= {"sampling": sampling} if sampling else {}
         print_json({**summary, "warnings": results.warnings, "series": list(series)})
     else:
         how = f"Replayed in {results.mode} mode in {time.perf_counter() - started:.1f} s: {results.mode_reason}."
-        _print_results(results, f"{how} Kubernetes {results.kubernetes_version}.")
+        _print_results(results, _answer(results, sampling), f"{how} Kubernetes {results.kubernetes_version}.")
 
 
 def _downsample(series: "Table", steps: int) -> "Table":
@@ -98,7 +102,11 @@ def _downsample(series: "Table", steps: int) -> "Table":
     return series.from_rows({**row, "time": moment} for row, moment in zip(rows, times))
 
 
-def _print_results(results: "Results", footer: str) -> None:
+def _answer(results: "Results", sampling: str) -> str:
+    return f"{results.answer()}\n{sampling}" if sampling else results.answer()
+
+
+def _print_results(results: "Results", answer: str, footer: str) -> None:
     from kubesim.report import Section
     from kubesim.report.units import percent, time_unit
     from kubesim.results import sections
@@ -128,6 +136,5 @@ def _print_results(results: "Results", footer: str) -> None:
         *sections.reading(results.reading),
         *sections.accounting(results.accounting),
     ]
-    headline = results.answer()
-    print_report(headline, tables)
+    print_report(answer, tables)
     print_text(f"\n{fill(footer, 100)}")

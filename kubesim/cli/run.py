@@ -64,11 +64,13 @@ def run(
     shared.check_output(output, table_format)
     # These imports are deferred, so that --help and usage errors are fast.
     from kubesim._core.memory.arenas import use_huge_pages
+    from kubesim.cli.ended_jobs import have_jobs_ended, jobs_sentence
     from kubesim.cluster.placement_report import Placement
     from kubesim.cluster.preemption_report import preemptions_of, with_preemptions
     from kubesim.cluster.summary_report import summary_report, with_results
     from kubesim.drive.session import infrequent_gc
     from kubesim.studies.contents import apply_generated
+    from kubesim.studies.sampling_note import peak_node_count, sampling_note
     from kubesim.workload.generators import deployment
 
     use_huge_pages()  # for speed
@@ -76,7 +78,8 @@ def run(
     with shared.bad_input():
         needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
         contents = simulation.read(manifests, pods or 0)
-        cluster, flow_tracer = simulation.start(contents, needs_recording, follow=flow)
+        # The manifests are read once the cluster exists, and any Jobs among them will need the record.
+        cluster, flow_tracer = simulation.start(contents, needs_recording or bool(manifests), follow=flow)
         if flow and not manifests and not pods:
             sample = deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"})
             apply_generated(cluster, [sample])
@@ -85,7 +88,8 @@ def run(
     if seeds is not None and cluster.autoscaler is None and not simulation.changes:
         raise BadInput("--seeds gives the range of an autoscaler's or a replay's outcomes; add --autoscaler or --changes, or use --seed")
     simulation.run(cluster)
-    results = cluster.results() if cluster.config.record else None  # the detailed tables of Pods, nodes and Services
+    has_ended_jobs = have_jobs_ended(cluster, contents.manifest)
+    results = cluster.results() if needs_recording or has_ended_jobs else None  # the detailed tables of Pods, nodes and Services
     summary = _result(cluster, time.perf_counter() - started)
     placement = Placement(cluster.objects("nodes"), cluster.objects("pods"))
     document = summary_report(summary, flow_tracer, title, placement.section())
@@ -122,6 +126,13 @@ def run(
         summary["service_results"] = list(results.services)
         sections = [table_section(results.services), *document.sections]
         document = replace(document, answer=f"{results.lead()}\n{document.answer}", sections=sections)
+    if results is not None and has_ended_jobs and (about_jobs := jobs_sentence(results)):
+        summary["metrics"] = results.metrics
+        document = replace(document, answer=f"{document.answer}\n{about_jobs}")
+    node_count = sum(1 for _ in cluster.objects("nodes")) if results is None else peak_node_count(results)
+    if sampling := sampling_note(cluster.config, node_count):
+        summary["sampling"] = sampling
+        document = replace(document, answer=f"{document.answer}\n{sampling}")
     if assumes := assumptions_of(cluster, contents):
         summary["assumes"] = assumes
         document = replace(document, answer=f"{document.answer}\n{assumes}")

@@ -12,20 +12,20 @@ A ``Manifest`` is all that the user has given to apply: ``items`` has the object
 """
 
 import re
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from kubesim.api.documents import value_at
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
 from kubesim.api.meta import annotations_of, name_of, owner_references_of, phase_of
-from kubesim.api.resources import CPU, MEMORY, node_amounts, pod_requests
+from kubesim.api.resources import CPU, MEMORY
 from kubesim.cluster.applied_storage import CLASSES, built_in_class
 from kubesim.cluster.assemble import STORAGE_CLASS, STORAGE_DRIVER
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.installing import FAILED_HOOK, UNFINISHED_HOOK
+from kubesim.cluster.least_room import least_room
 from kubesim.controllers.volume import PROVISIONED_BY
-from kubesim.report.units import format_amount, format_count
+from kubesim.report.units import format_count
 from kubesim.scheduler.pending import volume_mismatch
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
@@ -164,7 +164,7 @@ def has_dumped_pods(cluster: Cluster) -> bool:
 def about_nodes(cluster: Cluster, manifest: Manifest, moment: str = "") -> Iterator[str]:
     """Yield what is assumed of the nodes, with the room that they have left, from which the user can tell if system Pods would fit too.
 
-    The room is measured now. ``moment`` tells the user when that is, as in " before an outage".
+    The room is the least up to now. ``moment`` tells the user when that is, as in " before an outage".
     """
     manifest_nodes = {name_of(item.object) for item in manifest.items if item.object["kind"] == "Node"}
     generated = {name_of(node) for node in cluster.config.nodes if _is_generated(node)} - manifest_nodes
@@ -188,7 +188,7 @@ def about_nodes(cluster: Cluster, manifest: Manifest, moment: str = "") -> Itera
     elif generated:
         subject = EMPTY_GENERATED_NODES
     if pods:
-        yield f"{subject}{_given_system_pods(manifest)} (the least room left on a node{moment}: {_least_room(nodes, pods)})"
+        yield f"{subject}{_given_system_pods(manifest)} (the least room left on a node{moment}: {least_room(nodes, pods)})"
 
 
 def about_new_nodes(nodes: Iterable[Object], manifest: Manifest) -> list[str]:
@@ -220,23 +220,3 @@ def _has_generated_size(node: Object) -> bool:
 
 def _is_generated(node: Object) -> bool:
     return bool(_GENERATED_NAME.fullmatch(name_of(node))) and _has_generated_size(node)
-
-
-def _least_room(nodes: dict[str, Object], pods: list[Object]) -> str:
-    """Return the least CPU and the least memory that these Pods leave free on any of their nodes, as in "cpu 500m, memory 2Gi"."""
-    running = [pod for pod in pods if phase_of(pod) not in ("Succeeded", "Failed")]
-    finished = [pod for pod in pods if phase_of(pod) == "Succeeded"]
-    used_nodes = {pod["spec"]["nodeName"] for pod in pods}
-    allocatable = {name: node_amounts(nodes[name]["status"].get("allocatable", {})) for name in used_nodes}
-    amounts = []
-    for resource in (CPU, MEMORY):
-        requested: Counter[str] = Counter()
-        for pod in running:
-            requested[pod["spec"]["nodeName"]] += pod_requests(pod["spec"]).get(resource, 0)
-        # A finished Pod, such as a hook's, needed room too, but perhaps before the others started. So its request is not added to theirs.
-        for pod in finished:
-            name = pod["spec"]["nodeName"]
-            requested[name] = max(requested[name], pod_requests(pod["spec"]).get(resource, 0))
-        least = min(each.get(resource, 0) - requested[name] for name, each in allocatable.items())
-        amounts.append(f"{resource} {format_amount(resource, max(least, 0))}")
-    return ", ".join(amounts)

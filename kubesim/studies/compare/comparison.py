@@ -157,6 +157,7 @@ class Comparison:
         """Return a sentence per variant on how it differs from the baseline, followed by any caveats."""
         notes = [f"{note}." for note in self._inputs.nodes_notes]
         notes += self._inputs.rows_notes
+        notes += self._inputs.sampling_notes
         notes += self._inputs.assumptions
         if self._agreement is not None:
             return "\n".join([self._agreement.answer(), *notes])

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 from kubesim.results import Results, Table
 from kubesim.results.accounting import READ, accounting, input_summary, totals_row
 from kubesim.studies.compare.custom_metrics import RUN_INPUT
+from kubesim.studies.sampling_note import peak_node_count, sampling_note
 from kubesim.workload.traces.description import Reading
 
 if TYPE_CHECKING:
@@ -27,6 +28,7 @@ def run_input(variant: "Variant", results: Results) -> dict[str, Any]:
         "draws_jobs": _draws_jobs(variant),
         "rows_note": _rows_note(variant, results),
         "nodes_note": variant.nodes_note,
+        "sampling": _sampling(variant, results),
         "assumes": _assumptions(variant),
     }
 
@@ -41,6 +43,14 @@ def _rows_note(variant: "Variant", results: Results) -> str:
     if trace is not None and _draws_jobs(variant):
         return input_summary(accounting(trace, trace.job_count), verb="Kept")
     return input_summary(results.accounting)
+
+
+def _sampling(variant: "Variant", results: Results) -> str:
+    note = sampling_note(variant.config, peak_node_count(results))
+    if note and variant.samples_like:
+        sample = f"The scheduler scored only a sample of the nodes here too, because the configuration of {variant.samples_like} does"
+        return f"{sample}; outside this comparison it scores all, as with percentageOfNodesToScore: 100."
+    return note
 
 
 def _assumptions(variant: "Variant") -> str:
@@ -62,10 +72,12 @@ class Inputs:
         has_same_jobs: Whether a trace was replayed, and no seed has varied its jobs.
         nodes_notes: A sentence, without its full stop, for each variant whose nodes replace those of a dump.
         rows_notes: The distinct sentences on the rows of the trace that were left out.
+        sampling_notes: The distinct sentences on whether the scheduler has scored all nodes.
         assumptions: The distinct sentences on what the variants assume about their nodes and charts.
     """
 
-    # A pickle of an earlier release has neither of these.
+    # A pickle of an earlier release lacks these.
+    sampling_notes: Sequence[str] = ()
     rows_notes: Sequence[str] = ()
     assumptions: Sequence[str] = ()
 
@@ -76,14 +88,15 @@ class Inputs:
         self.accounting = Table.from_rows(first.get("accounting", ()))
         self.has_same_jobs = bool(len(self.accounting)) and not first["draws_jobs"]
         self.nodes_notes = [f"{name}: {each['nodes_note']}" for name, each in by_variant.items() if each["nodes_note"]]
-        self.rows_notes = _distinct_rows_notes(by_variant)
+        self.rows_notes = _distinct_notes(by_variant, "rows_note")
+        self.sampling_notes = _distinct_notes(by_variant, "sampling")
         self.assumptions = list(dict.fromkeys(each["assumes"] for each in by_variant.values() if each.get("assumes")))
 
 
-def _distinct_rows_notes(input_by_variant: dict[str, Any]) -> list[str]:
+def _distinct_notes(input_by_variant: dict[str, Any], key: str) -> list[str]:
     """Return each note once. One that concerns only some variants begins with their names."""
     names_by_note: dict[str, list[str]] = {}
     for name, saved in input_by_variant.items():
-        if note := saved.get("rows_note"):
+        if note := saved.get(key):
             names_by_note.setdefault(note, []).append(name)
     return [note if len(names) == len(input_by_variant) else f"{', '.join(names)}: {note}" for note, names in names_by_note.items()]

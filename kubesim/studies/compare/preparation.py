@@ -16,11 +16,11 @@ from kubesim.studies.compare.replicates import Draws
 from kubesim.studies.compare.variants import Expanded, Options, Setting, is_same_value
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay.run import replay
+from kubesim.studies.sampling_note import ADAPTIVE
 from kubesim.studies.workload import Workload, read_workload
 from kubesim.types import Object
 from kubesim.workload.traces.reading import read_trace
 
-ADAPTIVE_PERCENTAGE = 0  # upstream's default for percentageOfNodesToScore, which then shrinks as the cluster grows
 # The options that affect how the workload is read are the parameters of the functions that read it.
 _TRACE_OPTIONS = signature(read_trace).parameters.keys() & signature(replay).parameters.keys()
 WORKLOAD_OPTIONS = (signature(read_workload).parameters.keys() | _TRACE_OPTIONS) - {"nodes", "status"}
@@ -36,6 +36,7 @@ class Variant(NamedTuple):
     draws: Draws  # what each seed draws at random: a slice of the trace, an order of the nodes, both or neither
     setting: Setting
     nodes_note: str = ""  # says so if its nodes replace those of a dump
+    samples_like: str = ""  # the variant whose node sampling this one has taken over, since it has no scheduler configuration
 
     def start(self, seed: int) -> Run:
         """Prepare the run of a seed. Raises ValueError."""
@@ -125,13 +126,15 @@ def _with_equal_sampling(variants: dict[str, Variant], with_scheduler_config: Se
     Without a configuration, kubesim scores every node. With one, it defaults to upstream's sample of the nodes. Above 100 nodes, that
     difference would be mistaken for an effect of the configuration.
     """
-    schedulers = (variants[name].config.scheduler for name in with_scheduler_config)
-    if not any(each is not None and each.percentage == ADAPTIVE_PERCENTAGE for each in schedulers):
+    schedulers = {name: variants[name].config.scheduler for name in with_scheduler_config}
+    sampling_names = [name for name, each in schedulers.items() if each is not None and each.percentage == ADAPTIVE]
+    if not sampling_names:
         return variants
 
     def with_adaptive_sampling(variant: Variant) -> Variant:
         config = variant.config
         assert config.scheduler is not None
-        return variant._replace(config=replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE_PERCENTAGE)))
+        scheduler = replace(config.scheduler, percentage=ADAPTIVE)
+        return variant._replace(config=replace(config, scheduler=scheduler), samples_like=sampling_names[0])
 
     return {name: variant if name in with_scheduler_config else with_adaptive_sampling(variant) for name, variant in variants.items()}
