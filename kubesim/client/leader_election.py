@@ -1,8 +1,11 @@
 """Leader election with a Lease, as client-go does it.
 
 The leader renews the Lease every ``retry_ns``, and steps down when it has not succeeded for ``renew_ns``. A candidate reads the Lease every
-``retry_ns``, and acquires it once it has seen it unchanged for ``duration_ns`` on its own clock. The timers run on while the process is
-paused, so a frozen leader steps down in time. Upstream's leader acts beside its successor after a thaw, until its renew deadline.
+``retry_ns``, and acquires it once it has seen it unchanged for the Lease's ``leaseDurationSeconds`` on its own clock. The timers run on
+while the process is paused, so a frozen leader steps down in time. Upstream's leader acts beside its successor after a thaw.
+
+An administrator may delete the Lease, or write another holder into it. A leader that reads another holder waits for the Lease as any
+candidate does. It goes on acting until its renew deadline, so there can be two leaders for that long.
 
 One attempt to renew or acquire the Lease is called a *round*. A round starts on time even if the last one still awaits its response,
 and that response counts when it arrives. While a cluster is idle, its rounds can be skipped to save simulation time.
@@ -103,15 +106,17 @@ class LeaderElector:
 
     @property
     def is_overdue(self) -> bool:
-        """Whether this candidate has seen no renewal for two retry periods, so that a failover may be under way."""
-        return not self.is_leader and self.kernel.now_ns - self._seen_ns > 2 * self.settings.retry_ns
+        """Whether a failover may be under way: a leader has seen another holder, or a candidate no renewal for two retry periods."""
+        if self.is_leader:
+            return self.holder != self.identity
+        return self.kernel.now_ns - self._seen_ns > 2 * self.settings.retry_ns
 
     # -- skipping idle rounds
 
     @property
     def holder(self) -> str:
         """The identity of the holder as last seen; empty if unknown."""
-        return str(((self._observed_lease or {}).get("spec") or {}).get("holderIdentity", ""))
+        return str(_spec_of(self._observed_lease).get("holderIdentity") or "")
 
     @property
     def known_revision(self) -> int:
@@ -147,7 +152,7 @@ class LeaderElector:
         if observed is None or any(observed["metadata"][name] != lease["metadata"].get(name) for name in ("uid", "resourceVersion")):
             return lease
         skipped_ns = len(self._retry_timer.missed(self.settings.retry_ns)) * self.settings.retry_ns
-        return {**lease, "spec": _shift_renew_time(observed, skipped_ns)["spec"]}
+        return {**lease, "spec": _spec_of(_shift_renew_time(observed, skipped_ns))}
 
     # -- a round
 
@@ -161,7 +166,7 @@ class LeaderElector:
         # A simulated cluster counts as idle when only background timers remain. Rounds use one, except during a failover.
         priority = PRIORITY_NORMAL if self.is_overdue and not self.is_paused else PRIORITY_BACKGROUND
         self._retry_timer.start(self.settings.retry_ns, self._run_round, priority=priority)
-        if self.is_leader and self._observed_lease is not None:
+        if self.is_leader and self._observed_lease is not None and self.holder == self.identity:
             self._update(self._observed_lease)
         else:
             self._read()
@@ -188,31 +193,32 @@ class LeaderElector:
             if outcome.code == 404:
                 self._write("create", self._build_lease({"name": self.name, "namespace": NAMESPACE}, None))
             return
-        if self._observed_lease is None or self._observed_lease["spec"] != outcome["spec"]:
+        if self._observed_lease is None or _spec_of(self._observed_lease) != _spec_of(outcome):
             self._seen_ns = self.kernel.now_ns
         self._observed_lease = outcome
-        holder = (outcome.get("spec") or {}).get("holderIdentity")
-        if holder and holder != self.identity and self._seen_ns + self.settings.duration_ns > self.kernel.now_ns:
-            # Another candidate holds the Lease, and it has not expired. The round succeeds if it has just seen a renewal.
-            self._has_succeeded = self._seen_ns == self.kernel.now_ns
+        expiry_ns = self._seen_ns + (_spec_of(outcome).get("leaseDurationSeconds") or 0) * SECOND
+        if self.holder not in ("", self.identity) and expiry_ns > self.kernel.now_ns:
+            # Another candidate holds the Lease, and it has not expired. The round succeeds if it has just seen a renewal. A leader's
+            # round does not, or an idle control plane would suspend its renew deadline.
+            self._has_succeeded = not self.is_leader and self._seen_ns == self.kernel.now_ns
             return
         self._update(outcome)
 
     def _update(self, lease: Object) -> None:
-        self._write("update", self._build_lease(lease["metadata"], lease.get("spec") or {}))
+        self._write("update", self._build_lease(lease["metadata"], _spec_of(lease)))
 
     def _write(self, verb: str, lease: Object) -> None:
         expiry_ns = self.kernel.now_ns + self.settings.duration_ns  # the earliest time at which another candidate may take this Lease
-        on_written = partial(self._on_written, self.known_revision, expiry_ns)
+        on_written = partial(self._on_written, verb, self.known_revision, expiry_ns)
         self._client.send_once(Request(verb, LEASES, NAMESPACE, self.name, lease), on_written)
 
-    def _on_written(self, revision_at_request: int, expiry_ns: int, outcome: Any) -> None:
+    def _on_written(self, verb: str, revision_at_request: int, expiry_ns: int, outcome: Any) -> None:
         remaining_ns = expiry_ns - self.kernel.now_ns
         if not self.is_running or remaining_ns <= 0 or self._is_outdated(revision_at_request, outcome):
             return
         if isinstance(outcome, ApiError):
-            if self.is_leader and outcome.reason == "Conflict":
-                self._read()  # the Lease has changed, perhaps by our own request whose response was lost
+            if self.is_leader and verb == "update" and outcome.reason in ("Conflict", "NotFound"):
+                self._read()  # the Lease is gone or has changed, perhaps by our own request whose response was lost
             return
         self._observed_lease = outcome
         self._seen_ns = self.kernel.now_ns
@@ -243,8 +249,12 @@ class LeaderElector:
         }
 
 
+def _spec_of(lease: Object | None) -> Object:
+    return (lease or {}).get("spec") or {}
+
+
 def _shift_renew_time(lease: Object, delay_ns: int) -> Object:
-    if not delay_ns:
+    if not delay_ns or not _spec_of(lease).get("renewTime"):  # an administrator may have removed it
         return lease
     renew_time = format_micro_time(parse_time(lease["spec"]["renewTime"]) + delay_ns)
     return {**lease, "spec": {**lease["spec"], "renewTime": renew_time}}
