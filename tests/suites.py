@@ -40,6 +40,7 @@ CORE_PROPERTIES = (
     "tests/property/controllers/test_autoscaler_model.py",
     "tests/property/apiserver/test_api_races.py",
     "tests/property/apiserver/test_api_policies.py",
+    "tests/property/apiserver/test_allocations.py",
     "tests/property/apiserver/test_reads_machine.py",
     "tests/property/apiserver/test_admission.py",
     "tests/property/apiserver/test_field_ownership.py",

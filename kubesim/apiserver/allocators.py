@@ -1,30 +1,42 @@
-"""Allocates Service IP addresses and node ports. Allocations are stored in etcd, so two apiservers never hand out the same one.
+"""Allocates Service IP addresses and node ports, so that two apiservers never hand out the same one, and no crash loses one.
 
-An address is allocated by creating an IPAddress object with that name, as upstream does since 1.33. The node ports are one record, like
-upstream's RangeAllocation, updated by compare-and-put.
+A number is taken while a stored Service holds it (``held_numbers.py``), or while it is *reserved* for a Service that is about to be
+written. An address is reserved by creating an IPAddress object with that name, as upstream does since 1.33. The reservations of node ports
+are one record, updated by compare-and-put. A reservation expires after ``RESERVATION_NS``, since its apiserver may have crashed.
 
 Both allocators draw at random from a seeded stream. They avoid the low band that upstream reserves for Services that request a specific
 address or port, and fall back to a scan after repeated collisions. Their methods are generators that yield etcd requests and
-are resumed with the responses. ``PutIf`` is a compare-and-put, which returns 0 if it fails. They read with "get_latest", because a
-lagging replica would refuse a port that is free, or miss an allocation that must be released.
+are resumed with the responses. ``PutIf`` is a compare-and-put, which returns 0 if it fails. "get_latest" first waits until the replica
+is current, because a lagging one would refuse a port that is free, or miss a Service that holds it.
 
 Upstream: pkg/registry/core/service/{ipallocator,portallocator}.
 """
 
-import ipaddress
-from collections.abc import Generator, Iterable
+from collections.abc import Collection, Generator, Iterator
+from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any
+from ipaddress import IPv4Address, IPv4Network
+from itertools import chain
+from typing import Any, NamedTuple
 
 from kubesim._core.kernel.random import Stream
+from kubesim.api.conditions import TRUE, get_condition
+from kubesim.api.meta import is_terminating, key_of, labels_of, name_of, namespace_of
+from kubesim.api.names import network_of
+from kubesim.apiserver.held_numbers import held_numbers
 from kubesim.apiserver.metadata import set_resource_version
+from kubesim.apiserver.storage import Storage
 from kubesim.etcd.requests import DeleteIf, PutIf
+from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
 
 SERVICE_CIDR = "10.96.0.0/12"
+SERVICE_CIDRS = "servicecidrs.networking.k8s.io"
 PORT_MIN, PORT_MAX = 30_000, 32_767
 PORTS_KEY = b"/registry/ranges/servicenodeports"
 ADDRESSES_PREFIX = "/registry/ipaddresses/"
+MANAGED_BY, MANAGER = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
+RESERVATION_NS = 60 * SECOND  # upstream's grace period for an IPAddress without a Service
 DRAWS_MAX = 64  # random tries before the range is scanned
 WRITES_MAX = 16  # compare-and-put attempts on the record of node ports
 
@@ -33,109 +45,227 @@ class AllocationError(Exception):
     """An address or port cannot be allocated. The message is upstream's."""
 
 
+@dataclass(slots=True)
+class Allocation:
+    """What one write of a Service allocates."""
+
+    service: Object
+    is_dry_run: bool
+    began_ns: int
+    addresses: list[str] = field(default_factory=list)  # those that it has reserved
+    ports: list[int] = field(default_factory=list)  # likewise
+    revision: int = 0  # of its last reservation, or 0 if it has made none
+
+
 def address_key(address: str) -> bytes:
     """The etcd key of an IPAddress object."""
     return f"{ADDRESSES_PREFIX}{address}".encode()
 
 
-_network_of = lru_cache(1)(ipaddress.IPv4Network)
+def is_managed(ip_address: Object) -> bool:
+    """Whether an apiserver has created an IPAddress. Those of other programs never expire."""
+    return labels_of(ip_address).get(MANAGED_BY) == MANAGER
 
 
 class AddressAllocator:
-    """Allocates the cluster IPs of one IPv4 network."""
+    """Allocates the cluster IPs of the IPv4 network ``cidr``, and those of the other ServiceCIDRs."""
 
-    def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
-        self._network = _network_of(cidr)
+    def __init__(self, storage: Storage, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
+        self._storage = storage
         self._stream = stream
-        size = self._network.num_addresses - 2  # without the network address and the broadcast address
-        self._size = size
-        self._reserved_count = min(max(16, size // 16), 256)  # the size of the low band, by upstream's formula
+        self._network = _ipv4_network(cidr)
 
-    def allocate(self, address: str, obj: Object) -> Generator[Any, Any, None]:
-        """Allocate ``address`` by creating ``obj``, its IPAddress. Raises AllocationError."""
-        try:
-            inside = ipaddress.IPv4Address(address) in self._network
-        except ValueError:
-            inside = False
-        if not inside:
+    def allocate(self, allocation: Allocation, address: str) -> Generator[Any, Any, None]:
+        """Reserve a requested address. Raises AllocationError."""
+        ip_address = self._ip_address(allocation.service, address)
+        if not self._is_in_range(address):
             raise AllocationError("the provided network does not match the current range")
-        revision = yield PutIf(address_key(address), obj, mod_revision=0)  # the key must not exist
-        if not revision:
+        if self._has_leaked(address):
+            yield from self.free_if_leaked(address)
+        if not (yield from self._reserve(allocation, ip_address)):
             raise AllocationError("provided IP is already allocated")
-        set_resource_version(obj, revision)
 
-    def find_free(self) -> Generator[Any, Any, str]:
-        """Find a free address, without allocating it. Raises AllocationError if the range is full."""
-        first = int(self._network.network_address) + 1
-        for _ in range(DRAWS_MAX):
-            address = str(ipaddress.IPv4Address(first + self._reserved_count + self._stream.below(self._size - self._reserved_count)))
-            if (yield ("get", address_key(address))) is None:
-                return address
-        for offset in (*range(self._reserved_count, self._size), *range(self._reserved_count)):
-            address = str(ipaddress.IPv4Address(first + offset))
-            if (yield ("get", address_key(address))) is None:
-                return address
+    def allocate_any(self, allocation: Allocation) -> Generator[Any, Any, str]:
+        """Reserve a free address, and return it. Raises AllocationError."""
+        for network in chain([self._network], self._other_networks()):
+            for address in self._candidates(network):
+                if (yield ("get", address_key(address))) is not None or self._is_held(address):
+                    continue
+                if allocation.is_dry_run or (yield from self._reserve(allocation, self._ip_address(allocation.service, address))):
+                    return address
         raise AllocationError("range is full")
 
-    def release(self, address: str) -> Generator[Any, Any, None]:
-        """Free an address."""
+    def release(self, address: str, revision: int) -> Generator[Any, Any, None]:
+        """Free an address, unless it was reserved again after ``revision``, or another Service holds it too."""
         stored = yield ("get_latest", address_key(address))
-        if stored is not None:
+        if stored is not None and stored.create_revision <= revision and not self._is_held(address):
             yield DeleteIf(address_key(address), stored.mod_revision)
+
+    def free_if_leaked(self, address: str) -> Generator[Any, Any, None]:
+        """Delete an IPAddress if no Service holds its address, and its reservation has expired."""
+        stored = yield ("get_latest", address_key(address))
+        if self._has_leaked(address):
+            yield DeleteIf(address_key(address), stored.mod_revision)
+
+    def restore(self, address: str) -> Generator[Any, Any, None]:
+        """Create the IPAddress of an address that a Service holds, if it is missing."""
+        stored = yield ("get_latest", address_key(address))
+        holders = held_numbers(self._storage).addresses.get(address)
+        if stored is None and holders:
+            yield from _create(self._ip_address(holders[min(holders)], address))
+
+    def _is_held(self, address: str) -> bool:
+        return address in held_numbers(self._storage).addresses
+
+    def _has_leaked(self, address: str) -> bool:
+        stored = self._storage.store.get(address_key(address))
+        if stored is None or not is_managed(stored.value) or self._is_held(address):
+            return False
+        return self._storage.kernel.now_ns - parse_time(stored.value["metadata"]["creationTimestamp"]) > RESERVATION_NS
+
+    def _reserve(self, allocation: Allocation, ip_address: Object) -> Generator[Any, Any, bool]:
+        """Create an IPAddress, and return whether its address was free."""
+        address = name_of(ip_address)
+        revision = yield from _create(ip_address)
+        if not revision:
+            return False
+        if self._is_held(address):  # either the replica lags, or a client has deleted the IPAddress of the holder
+            yield ("get_latest", address_key(address))
+            if self._is_held(address):
+                yield DeleteIf(address_key(address), revision)
+                return False
+        allocation.addresses.append(address)
+        allocation.revision = revision
+        return True
+
+    def _is_in_range(self, text: str) -> bool:
+        try:
+            address = IPv4Address(text)
+        except ValueError:
+            return False
+        return address in self._network or any(each[0] < address < each[-1] for each in self._other_networks())
+
+    def _other_networks(self) -> Iterator[IPv4Network]:
+        """Yield the networks of the ServiceCIDRs that are ready. One without that condition is, since no controller may run."""
+        for service_cidr in self._storage.peek_all(SERVICE_CIDRS):
+            ready = get_condition(service_cidr, "Ready")
+            if not is_terminating(service_cidr) and (ready is None or ready["status"] == TRUE):
+                networks = map(network_of, service_cidr["spec"]["cidrs"])
+                yield from (each for each in networks if isinstance(each, IPv4Network) and each != self._network)
+
+    def _candidates(self, network: IPv4Network) -> Iterator[str]:
+        """Yield random addresses above the low band, then all of those, and then the low band."""
+        size = network.num_addresses - 2  # without the network address and the broadcast address
+        low_count = min(max(16, size // 16), 256, max(size, 0))  # the size of the low band, by upstream's formula
+        drawn = (low_count + self._stream.below(size - low_count) for _ in range(DRAWS_MAX if size > low_count else 0))
+        for offset in chain(drawn, range(low_count, size), range(low_count)):
+            yield str(network.network_address + 1 + offset)
+
+    def _ip_address(self, service: Object, address: str) -> Object:
+        """Build the IPAddress object that records that ``address`` is allocated to the Service."""
+        return {
+            "kind": "IPAddress",
+            "apiVersion": "networking.k8s.io/v1",
+            "metadata": {
+                "name": address,
+                "uid": self._storage.uid_stream.uuid(),
+                "resourceVersion": "",
+                "creationTimestamp": self._storage.now_text(),
+                "labels": {"ipaddress.kubernetes.io/ip-family": "IPv4", MANAGED_BY: MANAGER},
+            },
+            "spec": {"parentRef": {"resource": "services", "namespace": namespace_of(service), "name": name_of(service)}},
+        }
+
+
+_ipv4_network = lru_cache(1)(IPv4Network)
+
+
+def _create(ip_address: Object) -> Generator[Any, Any, int]:
+    """Store an IPAddress, and return its revision, or 0 if one of that name exists."""
+    revision: int = yield PutIf(address_key(name_of(ip_address)), ip_address, mod_revision=0)
+    if revision:
+        set_resource_version(ip_address, revision)
+    return revision
+
+
+class Reservation(NamedTuple):
+    """A node port that a Service is about to get. It is stored as a list, which JSON leaves as it is."""
+
+    port: int
+    owner: str  # the Service's key
+    time_ns: int
+    seen_revision: int  # etcd's revision just before the reservation was written
 
 
 class PortAllocator:
-    """Allocates node ports. The etcd record is ``{"ports": {port: owner}}``."""
+    """Allocates node ports. The etcd record is ``{"reservations": [Reservation], "ports": {port: owner}}``.
 
-    def __init__(self, stream: Stream) -> None:
+    Earlier releases read only ``ports``, and may share the etcd. It is not read here, since they left freed ports in it.
+    """
+
+    def __init__(self, storage: Storage, stream: Stream) -> None:
+        self._storage = storage
         self._stream = stream
         size = PORT_MAX - PORT_MIN + 1
-        self._reserved_count = min(max(16, size // 32), 128)  # the size of the low band, by upstream's formula
+        self._low_count = min(max(16, size // 32), 128)  # the size of the low band, by upstream's formula
 
-    def allocate(self, ports: Iterable[int], count: int, owner: str, dry_run: bool) -> Generator[Any, Any, list[int]]:
-        """Allocate the given ``ports`` and ``count`` random ones, and return the random ones.
+    def allocate(self, allocation: Allocation, requested: list[int], count: int) -> Generator[Any, Any, list[int]]:
+        """Reserve the ``requested`` ports and ``count`` random ones, and return the random ones.
 
         Raises AllocationError with the message "PORT:reason", where PORT is 0 if the failure concerns no particular port.
         """
-        requested = list(ports)
         if not requested and not count:
             return []
         for _ in range(WRITES_MAX):
             stored = yield ("get_latest", PORTS_KEY)
-            allocated: dict[int, str] = {} if stored is None else stored.value["ports"]
+            reservations = self._unexpired(stored)
+            taken = {*held_numbers(self._storage).ports, *(each.port for each in reservations)}
             for port in requested:
-                if port in allocated:
+                if port in taken:
                     raise AllocationError(f"{port}:provided port is already allocated")
-            chosen = self._choose(allocated, requested, count)
-            if dry_run:
+            chosen = self._choose(taken.union(requested), count)
+            if allocation.is_dry_run:
                 return chosen
-            record = {"ports": {**allocated, **dict.fromkeys((*requested, *chosen), owner)}}
-            if (yield PutIf(PORTS_KEY, record, 0 if stored is None else stored.mod_revision)):
+            ports = [*requested, *chosen]
+            reservations += (self._reservation(port, allocation.service) for port in ports)
+            if revision := (yield _put_reservations(reservations, stored)):
+                allocation.ports += ports
+                allocation.revision = revision
                 return chosen
         raise AllocationError("0:the record of node ports keeps changing")
 
-    def _choose(self, allocated: dict[int, str], requested: list[int], count: int) -> list[int]:
+    def _choose(self, taken: set[int], count: int) -> list[int]:
         """Return ``count`` free ports. For each, try random ports first, then all ports above the low band, and then the low band."""
         chosen: list[int] = []
-        low, size = PORT_MIN + self._reserved_count, PORT_MAX + 1 - PORT_MIN - self._reserved_count
+        low = PORT_MIN + self._low_count
         while len(chosen) < count:
-            drawn = (low + self._stream.below(size) for _ in range(DRAWS_MAX))
-            free = (port for port in (*drawn, *range(low, PORT_MAX + 1), *range(PORT_MIN, low)) if port not in allocated)
-            port = next((port for port in free if port not in requested and port not in chosen), None)
+            drawn = [low + self._stream.below(PORT_MAX + 1 - low) for _ in range(DRAWS_MAX)]
+            candidates = chain(drawn, range(low, PORT_MAX + 1), range(PORT_MIN, low))
+            port = next((port for port in candidates if port not in taken and port not in chosen), None)
             if port is None:
                 raise AllocationError("0:range is full")
             chosen.append(port)
         return chosen
 
-    def release(self, ports: Iterable[int]) -> Generator[Any, Any, None]:
-        """Free ports."""
-        freed = set(ports)
-        if not freed:
+    def release(self, ports: Collection[int], revision: int) -> Generator[Any, Any, None]:
+        """End the reservations of some ports, except those that were made after ``revision``."""
+        if not ports:
             return
         for _ in range(WRITES_MAX):
             stored = yield ("get_latest", PORTS_KEY)
-            if stored is None:
+            remaining = [each for each in self._unexpired(stored) if each.port not in ports or each.seen_revision >= revision]
+            if (yield _put_reservations(remaining, stored)):
                 return
-            remaining = {port: owner for port, owner in stored.value["ports"].items() if port not in freed}
-            if (yield PutIf(PORTS_KEY, {"ports": remaining}, stored.mod_revision)):
-                return
+
+    def _reservation(self, port: int, service: Object) -> Reservation:
+        return Reservation(port, key_of(service), self._storage.kernel.now_ns, self._storage.store.revision)
+
+    def _unexpired(self, stored: Any) -> list[Reservation]:
+        rows = () if stored is None else stored.value.get("reservations", ())
+        oldest_ns = self._storage.kernel.now_ns - RESERVATION_NS
+        return [each for each in map(Reservation._make, rows) if each.time_ns >= oldest_ns]
+
+
+def _put_reservations(reservations: list[Reservation], stored: Any) -> PutIf:
+    record = {"reservations": list(map(list, reservations)), "ports": {each.port: each.owner for each in reservations}}
+    return PutIf(PORTS_KEY, record, 0 if stored is None else stored.mod_revision)

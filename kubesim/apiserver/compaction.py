@@ -6,6 +6,7 @@ This implementation does not, and stops its timer once all history is compacted,
 Upstream: apiserver/pkg/storage/etcd3/compact.go.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 from kubesim.etcd.requests import Compact
@@ -19,11 +20,12 @@ INTERVAL_NS = 5 * MINUTE
 class Compactor:
     """Runs compaction rounds from the first write until all history is compacted."""
 
-    __slots__ = ("_etcd", "_previous_revision", "interval_ns", "is_armed", "timer")
+    __slots__ = ("_etcd", "_previous_revision", "interval_ns", "is_armed", "on_round", "timer")
 
     def __init__(self, kernel: Kernel, etcd: Any, interval_ns: int = INTERVAL_NS) -> None:
         self.interval_ns = interval_ns
         self.timer = Timer(kernel)
+        self.on_round: Callable[[], object] = lambda: None  # other upkeep, which is needed only after writes
         self._etcd = etcd
         self.is_armed = False  # a round is scheduled
         self._previous_revision = 0
@@ -35,6 +37,7 @@ class Compactor:
             self.timer.start(self.interval_ns, self._compact)
 
     def _compact(self) -> None:
+        self.on_round()
         store = self._etcd.store
         head, target = store.revision, self._previous_revision
         if target > max(store.compact_revision, 0):

@@ -109,7 +109,7 @@ class Pipeline:
         self.admission = AdmissionChain(plugins, storage)
         self.dynamic = DynamicAdmission(storage, converter, self.admission)
         # By resource, the hooks that run around a commit. Those of Services allocate and release cluster IPs and node ports.
-        self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
+        self.extensions = {"services": ServiceExtension(storage, kernel.rng(f"{storage.name}/service"), service_cidr)}
         self.name_stream = kernel.rng(f"{storage.name}/generated-name")  # the random numbers for ``generateName`` suffixes
         self.event_leases = EventLeases(kernel)  # the etcd leases that make Events expire
         self.has_quotas = bool(storage.peek_all(QUOTAS))
@@ -248,7 +248,8 @@ class Pipeline:
             obj = _without_sent_version(obj)
         extension = self.extensions.get(resource.name)
         if extension is not None:
-            obj = yield from extension.before_create(self.storage, obj, is_dry_run)
+            allocation = yield from extension.before_write(obj, None, is_dry_run)
+            obj = allocation.service
         if is_dry_run:
             obj = yield from self.storage.dry_run(write.request, resource, obj)
             if not has_version:
@@ -259,7 +260,7 @@ class Pipeline:
             lease = self.event_leases.current() or (yield from self.event_leases.grant())
         stored = yield from self.storage.put(write.request, resource, key, obj, mod_revision=0, lease=lease)  # 0: the key must not exist
         if stored is None and extension is not None:
-            yield from extension.after_failure(obj, None)
+            yield from extension.after_failure(allocation)
         return stored
 
     def _replace(self, write: Attributes, record: Any) -> Generator[Any, Any, Object | None]:
@@ -271,7 +272,7 @@ class Pipeline:
         extension = self.extensions.get(resource.name)
         if write.request.options.get("dryRun"):
             if extension is not None:
-                obj = yield from extension.before_update(self.storage, obj, old, dry_run=True)
+                obj = (yield from extension.before_write(obj, old, is_dry_run=True)).service
             return with_version_of((yield from self.storage.dry_run(write.request, resource, obj)), old)
         if "deletionTimestamp" in obj["metadata"] and is_removable(obj) and not is_removable(old):
             revision = yield DeleteIf(record.key, record.mod_revision)
@@ -279,20 +280,21 @@ class Pipeline:
                 yield from self.finish_deletion(write.request, resource, record.key, old, revision)
             return with_version_of(obj, old) if revision else None
         if extension is not None:
-            obj = yield from extension.before_update(self.storage, obj, old, dry_run=False)
+            allocation = yield from extension.before_write(obj, old, is_dry_run=False)
+            obj = allocation.service
         lease = record.lease
         if lease:  # each update of an Event starts its hour again
             lease = self.event_leases.current() or (yield from self.event_leases.grant())
         stored = yield from self.storage.put(write.request, resource, record.key, obj, record.mod_revision, lease)
         if extension is not None:
-            yield from (extension.after_failure(obj, old) if stored is None else extension.after_update(stored, old))
+            yield from (extension.after_failure(allocation) if stored is None else extension.after_update(stored, old))
         return stored
 
     def finish_deletion(self, request: Request, resource: Resource, key: bytes, obj: Object, revision: int) -> Generator[Any, Any, None]:
         """Record a removal that etcd has accepted, and release what the object had allocated."""
         self.storage.log.committed(request, resource, key, obj, revision, is_deleted=True)
         if resource.name in self.extensions:
-            yield from self.extensions[resource.name].after_delete(obj)
+            yield from self.extensions[resource.name].after_delete(obj, revision)
 
     def policy_changed(self, resource: Resource, revision: int) -> None:
         """Invalidate the admission caches after a change to a resource that admission reads, such as a LimitRange."""

@@ -117,6 +117,7 @@ class ApiProcess:
         self.is_running = False
         if self.server is not None:
             self.server.api_services.stop()
+            self.server.address_repair.stop()
         self.server = None
         self.epoch += 1
         if self._feed is not None:
@@ -192,6 +193,7 @@ class ApiProcess:
             return
         if not remaining:
             self.server = server
+            server.address_repair.start()
             return
 
         def done(outcome: Any) -> None:

@@ -16,6 +16,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.release import DEFAULT_RELEASE, Release
+from kubesim.apiserver.address_repair import AddressRepair
 from kubesim.apiserver.admission import DEFAULT_PROFILE, choose_plugins
 from kubesim.apiserver.admission.contract import Plugin
 from kubesim.apiserver.aggregated_requests import handle as handle_aggregated
@@ -97,6 +98,8 @@ class ApiServer(Driver):
         self.dynamic = pipeline.dynamic  # dynamic admission: webhooks and admission policies
         self.fields = pipeline.fields  # the management of ``managedFields``
         self.event_leases = pipeline.event_leases  # the etcd leases with which Events expire
+        self.address_repair = AddressRepair(self, storage, pipeline.extensions["services"].addresses)
+        self.compactor.on_round = self.address_repair.run
 
         # Skip the webhooks that no real code serves, such as those whose Service has only simulated Pods.
         pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outbound_client, storage, webhook_call)
@@ -112,9 +115,10 @@ class ApiServer(Driver):
         self._handlers = handlers(pipeline, self._sink, binder)
         self._trusted_writes = TrustedWrites(pipeline, etcd, binder) if isinstance(etcd, LocalEtcd) and not debug else None
         self.custom_resources.observers += [self.dynamic.mark_stale, self._sink.invalidate]  # a policy's ``paramKind`` may come or go
-        if bootstrap:  # otherwise the simulated process that hosts this server does both, once it can write to etcd
+        if bootstrap:  # otherwise the simulated process that hosts this server does these, once it can write to etcd
             self.bootstrap()
             self.custom_resources.start()
+            self.address_repair.start()
         self.dynamic.mark_stale()  # the store may hold policies or webhooks already
 
     @property

@@ -7,20 +7,30 @@ The generators here yield etcd requests, such as ``("get", key)``, and the apise
 Upstream: pkg/registry/core/service/storage/{alloc,storage}.go.
 """
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Collection, Generator
 from typing import Any
 
 from kubesim._core.kernel.random import Stream
 from kubesim.api import field
-from kubesim.api.errors import FieldError, invalid
+from kubesim.api.errors import ApiError, FieldError, invalid
 from kubesim.api.kinds.parts.copy_on_write import without_key
 from kubesim.api.kinds.parts.service_validation import is_exposed, is_health_checked
-from kubesim.apiserver.allocators import PORT_MAX, PORT_MIN, SERVICE_CIDR, AddressAllocator, AllocationError, PortAllocator
+from kubesim.apiserver.allocators import (
+    PORT_MAX,
+    PORT_MIN,
+    RESERVATION_NS,
+    SERVICE_CIDR,
+    AddressAllocator,
+    Allocation,
+    AllocationError,
+    PortAllocator,
+)
+from kubesim.apiserver.held_numbers import HEADLESS, WITH_NODE_PORTS, addresses_of, ports_of
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
 
-HEADLESS = "None"
-WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
+# A write that has taken longer to allocate is given up. The rest of ``RESERVATION_NS`` is for the Service to reach etcd.
+ALLOCATION_NS_MAX = RESERVATION_NS * 3 // 4
 # (whether a spec allows some fields, those fields)
 _DEPENDENT_FIELDS: tuple[tuple[Callable[[Object], bool], tuple[str, ...]], ...] = (
     (lambda spec: spec["type"] != "ExternalName", ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")),
@@ -33,13 +43,10 @@ _DEPENDENT_FIELDS: tuple[tuple[Callable[[Object], bool], tuple[str, ...]], ...] 
 class ServiceExtension:
     """The hooks of the write pipeline for Services. ``stream`` is the random generator for picking free IPs and ports."""
 
-    def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
-        self._addresses = AddressAllocator(stream, cidr)
-        self._ports = PortAllocator(stream)
-
-    def before_create(self, storage: Storage, service: Object, dry_run: bool) -> Generator[Any, Any, Object]:
-        """The Service with a cluster IP and node ports. Raises ApiError 422 if they cannot be allocated."""
-        return (yield from self._allocate(storage, service, old=None, dry_run=dry_run))
+    def __init__(self, storage: Storage, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
+        self.addresses = AddressAllocator(storage, stream, cidr)
+        self._ports = PortAllocator(storage, stream)
+        self._kernel = storage.kernel
 
     def prepare_update(self, service: Object, old: Object) -> Object:
         """Carry over the cluster IP and node ports that an update leaves out. Allocates nothing."""
@@ -47,118 +54,138 @@ class ServiceExtension:
 
     def check_port_range(self, service: Object, old: Object | None) -> None:
         """Raise ApiError 422 if a new node port is outside the range."""
-        spec, previous = service["spec"], _allocated_ports_of(old) if old else []
+        spec = service["spec"]
+        previous = [*_node_ports_of(old), *ports_of(old)] if old else []
         ports = {f"spec.ports[{index}].nodePort": entry.get("nodePort") for index, entry in enumerate(spec.get("ports") or ())}
         for path, port in (*ports.items(), ("spec.healthCheckNodePort", spec.get("healthCheckNodePort"))):
             if port and port not in previous and not PORT_MIN <= port <= PORT_MAX and spec["type"] in WITH_NODE_PORTS:
                 why = f"provided port is not in the valid range. The range of valid ports is {PORT_MIN}-{PORT_MAX}"
                 raise _invalid_error(service, [field.invalid(path, port, why)])
 
-    def before_update(self, storage: Storage, service: Object, old: Object, dry_run: bool) -> Generator[Any, Any, Object]:
-        """The updated Service, with anything that it newly needs allocated."""
-        return (yield from self._allocate(storage, service, old, dry_run))
+    def before_write(self, service: Object, old: Object | None, is_dry_run: bool) -> Generator[Any, Any, Allocation]:
+        """Allocate what a new or updated Service needs; the result has the Service to store. Raises ApiError 422 or 504."""
+        allocation = Allocation(service, is_dry_run, self._kernel.now_ns)
+        if service["spec"].get("type") == "ExternalName":
+            return allocation
+        allocation.service = {**service, "spec": {**service["spec"]}}  # the steps below fill in this copy
+        yield from self._set_address(allocation, old)
+        yield from self._set_ports(allocation, old)
+        if self._is_late(allocation):
+            raise ApiError(504, "Timeout", "Timeout: the cluster IP and node ports were not allocated in time", {})
+        return allocation
 
     def after_update(self, service: Object, old: Object) -> Generator[Any, Any, None]:
         """Release what only the old Service used."""
-        yield from self._release(old, service)
+        addresses = [each for each in addresses_of(old) if each not in addresses_of(service)]
+        ports = set(ports_of(old)) - set(ports_of(service))
+        yield from self._release(addresses, ports, int(service["metadata"]["resourceVersion"]))
 
-    def after_failure(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
+    def after_failure(self, allocation: Allocation) -> Generator[Any, Any, None]:
         """Release what was allocated for a write that has failed."""
-        yield from self._release(service, old)
+        yield from self._release(allocation.addresses, allocation.ports, allocation.revision)
 
-    def after_delete(self, service: Object) -> Generator[Any, Any, None]:
-        """Release the cluster IP and all node ports."""
-        yield from self._release(service, None)
+    def after_delete(self, service: Object, revision: int) -> Generator[Any, Any, None]:
+        """Release the cluster IP and all node ports of a Service that was removed at ``revision``."""
+        yield from self._release(addresses_of(service), ports_of(service), revision)
 
-    def _release(self, service: Object, remaining_service: Object | None) -> Generator[Any, Any, None]:
-        """Release the cluster IPs and node ports that ``service`` uses and ``remaining_service`` does not."""
-        yield from self._release_address(service, remaining_service)
-        kept_ports = _allocated_ports_of(remaining_service) if remaining_service else []
-        yield from self._ports.release(port for port in _allocated_ports_of(service) if port not in kept_ports)
+    def _is_late(self, allocation: Allocation) -> bool:
+        """Whether its reservations may have expired, as after a pause of the apiserver. Another write may then have its numbers."""
+        return self._kernel.now_ns - allocation.began_ns > ALLOCATION_NS_MAX
 
-    def _allocate(self, storage: Storage, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, Object]:
+    def _release(self, addresses: list[str], ports: Collection[int], revision: int) -> Generator[Any, Any, None]:
+        """Release cluster IPs and node ports. A reservation after ``revision`` is another write's, and stays."""
+        for address in addresses:
+            yield from self.addresses.release(address, revision)
+        yield from self._ports.release(ports, revision)
+
+    def _set_address(self, allocation: Allocation, old: Object | None) -> Generator[Any, Any, None]:
+        """Set the IP families and the cluster IP. The IP is allocated unless ``old`` has it."""
+        service = allocation.service
         spec = service["spec"]
-        if spec.get("type") == "ExternalName":
-            return service
-        spec = yield from self._with_address(storage, service, {**spec}, old, dry_run)
-        allocated = {**service, "spec": spec}
-        with_ports = None  # set once the node ports are taken, since the port of the health check may still be refused
+        _set_families(service, spec)
+        address = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
+        try:
+            if not address:
+                address = yield from self.addresses.allocate_any(allocation)
+            elif address not in (HEADLESS, *addresses_of(old)) and not allocation.is_dry_run:
+                yield from self.addresses.allocate(allocation, address)
+        except AllocationError as reason:
+            why = f"failed to allocate IP {address}: {reason}" if address else f"failed to allocate a serviceIP: {reason}"
+            raise _invalid_error(service, [field.invalid("spec.clusterIPs", [address] if address else [], why)]) from None
+        spec["clusterIP"] = address
+        spec["clusterIPs"] = [address]
+
+    def _set_ports(self, allocation: Allocation, old: Object | None) -> Generator[Any, Any, None]:
+        """Set the node ports and the healthCheckNodePort. If one is refused, release what has been allocated."""
+        spec = allocation.service["spec"]
         try:
             if spec.get("type") in WITH_NODE_PORTS:
-                spec["ports"] = yield from self._with_node_ports(allocated, old, dry_run)
-                with_ports = {"spec": without_key(spec, "healthCheckNodePort")}
+                spec["ports"] = yield from self._with_node_ports(allocation, old)
             if is_health_checked(spec):
-                spec["healthCheckNodePort"] = yield from self._health_check_port(allocated, old, dry_run)
+                spec["healthCheckNodePort"] = yield from self._health_check_port(allocation, old)
         except AllocationError as reason:
-            if not dry_run:
-                yield from self._release(with_ports, old) if with_ports else self._release_address(allocated, old)
+            if not self._is_late(allocation):
+                yield from self.after_failure(allocation)
             port, _, why = str(reason).partition(":")  # the error's text is "port:reason"
             index = next((i for i, entry in enumerate(spec["ports"]) if entry.get("nodePort") == int(port)), 0)
-            raise _invalid_error(service, [field.invalid(f"spec.ports[{index}].nodePort", int(port), why)]) from None
-        return allocated
+            raise _invalid_error(allocation.service, [field.invalid(f"spec.ports[{index}].nodePort", int(port), why)]) from None
 
-    def _release_address(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
-        """Release the cluster IPs that ``service`` uses and ``old`` does not."""
-        kept = _addresses_of(old) if old else ()
-        for address in _addresses_of(service):
-            if address not in kept:
-                yield from self._addresses.release(address)
+    def _with_node_ports(self, allocation: Allocation, old: Object | None) -> Generator[Any, Any, list[Object]]:
+        """Return the Service's ports, each with a node port. Node ports that ``old`` does not hold are allocated."""
+        spec = allocation.service["spec"]
+        previous = _node_ports_of(old) if old and ports_of(old) else []
+        requested = [port for port in dict.fromkeys(_node_ports_of(allocation.service)) if port not in previous]
+        ports: list[Object] = list(spec["ports"])
+        groups = []
+        if _picks_node_ports(spec):
+            if old is None:  # upstream's updateNodePorts shares no node port
+                ports = _with_shared_node_ports(ports)
+            groups = _groups_without_node_port(ports, shares=old is None)
+        chosen = yield from self._ports.allocate(allocation, requested, len(groups))
+        for indexes, node_port in zip(groups, chosen, strict=True):
+            for index in indexes:
+                ports[index] = {**ports[index], "nodePort": node_port}
+        return ports
 
-    def _with_address(
-        self, storage: Storage, service: Object, spec: Object, old: Object | None, dry_run: bool
-    ) -> Generator[Any, Any, Object]:
-        """Set the IP families and the cluster IP in ``spec``, and return it. The IP is allocated unless ``old`` has it."""
-        _set_families(service, spec)
-        requested = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
-        previous = _addresses_of(old) if old else ()
-        if requested != HEADLESS and requested not in previous:
-            try:
-                requested = yield from self._allocate_address(storage, service, requested, dry_run)
-            except AllocationError as reason:
-                why = f"failed to allocate IP {requested}: {reason}" if requested else f"failed to allocate a serviceIP: {reason}"
-                raise _invalid_error(service, [field.invalid("spec.clusterIPs", [requested] if requested else [], why)]) from None
-        spec["clusterIP"], spec["clusterIPs"] = requested, [requested]
-        return spec
-
-    def _allocate_address(self, storage: Storage, service: Object, requested: str, dry_run: bool) -> Generator[Any, Any, str]:
-        address = requested or (yield from self._addresses.find_free())
-        if not dry_run:
-            yield from self._addresses.allocate(address, _address_object(storage, service, address))
-        return address
-
-    def _with_node_ports(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, list[Object]]:
-        """Return the Service's ports, each with a node port. Node ports that ``old`` does not have are allocated."""
-        ports: list[Object] = service["spec"]["ports"]
-        previous = _node_ports_of(old) if old else []
-        requested = list(dict.fromkeys(entry["nodePort"] for entry in ports if entry.get("nodePort") and entry["nodePort"] not in previous))
-        missing_count = sum(not entry.get("nodePort") for entry in ports) if _picks_node_ports(service["spec"]) else 0
-        metadata = service["metadata"]
-        owner = f"{metadata['namespace']}/{metadata['name']}"
-        new_ports = iter((yield from self._ports.allocate(requested, missing_count, owner, dry_run)))
-        return [entry if entry.get("nodePort") or not missing_count else {**entry, "nodePort": next(new_ports)} for entry in ports]
-
-    def _health_check_port(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, int]:
+    def _health_check_port(self, allocation: Allocation, old: Object | None) -> Generator[Any, Any, int]:
         """The healthCheckNodePort: the previous one, the requested one, or a newly allocated one."""
-        requested: int = service["spec"].get("healthCheckNodePort") or 0
+        requested: int = allocation.service["spec"].get("healthCheckNodePort") or 0
         previous_port: int = old["spec"].get("healthCheckNodePort", 0) if old and is_health_checked(old["spec"]) else 0
         if previous_port and requested in (0, previous_port):
             return previous_port
-        metadata = service["metadata"]
-        owner = f"{metadata['namespace']}/{metadata['name']}"
         missing_count = 0 if requested else 1  # how many free ports the allocator must pick
-        new_ports = yield from self._ports.allocate([requested] if requested else [], missing_count, owner, dry_run)
+        new_ports = yield from self._ports.allocate(allocation, [requested] if requested else [], missing_count)
         return requested or new_ports[0]
+
+
+def _with_shared_node_ports(ports: list[Object]) -> list[Object]:
+    """Give a port the node port that another protocol of the same port requests (initNodePorts)."""
+    requested = {entry["port"]: entry["nodePort"] for entry in reversed(ports) if entry.get("nodePort")}  # the first request wins
+    used = {(entry.get("protocol"), entry.get("nodePort")) for entry in ports}
+    shared = []
+    for entry in ports:
+        node_port = requested.get(entry["port"])
+        pair = (entry.get("protocol"), node_port)
+        if entry.get("nodePort") or node_port is None or pair in used:  # a pair that is used twice would make the Service invalid
+            shared.append(entry)
+        else:
+            used.add(pair)
+            shared.append({**entry, "nodePort": node_port})
+    return shared
+
+
+def _groups_without_node_port(ports: list[Object], shares: bool) -> list[list[int]]:
+    """Return the indexes of the ports that need a node port, in groups that get the same. With ``shares``, those of one number do."""
+    groups: dict[int, list[int]] = {}
+    for index, entry in enumerate(ports):
+        if not entry.get("nodePort"):
+            groups.setdefault(entry["port"] if shares else index, []).append(index)
+    return list(groups.values())
 
 
 def _picks_node_ports(spec: Object) -> bool:
     """Whether a port without a node port gets one."""
     return spec.get("type") in WITH_NODE_PORTS and spec.get("allocateLoadBalancerNodePorts") is not False
-
-
-def _allocated_ports_of(service: Object) -> list[int]:
-    """The node ports of a Service, including its healthCheckNodePort."""
-    check_port = service["spec"].get("healthCheckNodePort")
-    return _node_ports_of(service) + ([check_port] if check_port and is_health_checked(service["spec"]) else [])
 
 
 def without_stale_fields(service: Object, old: Object) -> Object:
@@ -225,30 +252,9 @@ def _set_families(service: Object, spec: Object) -> None:
     spec.setdefault("ipFamilyPolicy", "SingleStack")
 
 
-def _addresses_of(service: Object) -> tuple[str, ...]:
-    return tuple(address for address in service["spec"].get("clusterIPs") or () if address and address != HEADLESS)
-
-
 def _node_ports_of(service: Object) -> list[int]:
     return [entry["nodePort"] for entry in service["spec"].get("ports") or () if entry.get("nodePort")]
 
 
 def _invalid_error(service: Object, errors: list[FieldError]) -> Exception:
     return invalid("Service", service["metadata"]["name"], errors)
-
-
-def _address_object(storage: Storage, service: Object, address: str) -> Object:
-    """Build the IPAddress object that records that ``address`` is allocated to the Service."""
-    metadata = service["metadata"]
-    return {
-        "kind": "IPAddress",
-        "apiVersion": "networking.k8s.io/v1",
-        "metadata": {
-            "name": address,
-            "uid": storage.uid_stream.uuid(),
-            "resourceVersion": "",
-            "creationTimestamp": storage.now_text(),
-            "labels": {"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"},
-        },
-        "spec": {"parentRef": {"resource": "services", "namespace": metadata["namespace"], "name": metadata["name"]}},
-    }

@@ -240,6 +240,7 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
     apiserver = ApiServer(
         kernel, etcd, kinds=config.kinds, release=config.release, profile=profile, debug=config.debug, service_cidr=service_cidr
     )
+    apiserver.address_repair.frees_leaks = snapshot is None
     apiserver.audit.extend(audit)
     metrics = metrics_api.MetricsApi(apiserver)
     apiserver.outbound_client.functions.register(metrics_api.PATH, metrics)

@@ -8,12 +8,11 @@ in ``Snapshot.held``. Such an object keeps its dumped state until a later change
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 
-from kubesim._core.store.records import record_of
+from kubesim._core.store.records import KeyValue, record_of
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.documents import value_at
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.meta import key_of, name_of, uid_of, with_metadata
-from kubesim.apiserver.allocators import PORTS_KEY
+from kubesim.api.meta import name_of, uid_of, with_metadata
 from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS
 from kubesim.apiserver.frozen import freeze
 from kubesim.apiserver.registry import EVENTS, Registry, Resource, custom_prefix
@@ -66,14 +65,13 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
         if name_of(definition) in snapshot.objects:  # a CRD is named after its resource, so this one has objects
             kind = kind_of(definition)
             registry.define(Resource(kind, custom_prefix(kind)), api_versions=())
-    allocated_ports = {"ports": _node_ports(snapshot)}  # the state of the apiserver's node port allocator
     # A record is a key with its value and etcd's metadata. ``sub`` is the index of a change within its transaction.
-    records = [record_of(PORTS_KEY, allocated_ports, create_revision=1, mod_revision=1, version=1, lease=0, sub=0)]
+    records: list[KeyValue] = []
     leases: dict[int, int] = {}  # the ids of the etcd leases for Events, by their time to live in minutes
     for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
         resource = registry.by_name[name]
         for _, obj in sorted(snapshot.objects[name].items()):
-            revision = int(obj["metadata"]["resourceVersion"]) if is_saved_cluster else len(records) + 1
+            revision = int(obj["metadata"]["resourceVersion"]) if is_saved_cluster else len(records) + 2  # an empty etcd is at revision 1
             obj = with_metadata(obj, resourceVersion=str(revision))
             key = resource.key_of(obj)
             # The Events of a saved cluster expire on time. Those of a dump stay, as the rest of it does.
@@ -96,16 +94,6 @@ def _event_lease(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, i
         leases[minutes] = etcd.execute(Grant(ttl_seconds=60 * minutes))
     etcd.leases.by_id[leases[minutes]].keys.append(key)
     return leases[minutes]
-
-
-def _node_ports(snapshot: Snapshot) -> dict[int, str]:
-    """Return the node ports in use, each with the key of its Service."""
-    owners: dict[int, str] = {}
-    for service in snapshot.all("services"):
-        spec = service["spec"]
-        ports = [spec.get("healthCheckNodePort"), *(each.get("nodePort") for each in spec.get("ports", ()))]
-        owners |= dict.fromkeys(filter(None, ports), key_of(service))
-    return owners
 
 
 def adapt_controllers(snapshot: Snapshot, controllers: Sequence[Controller]) -> list[Controller]:

@@ -4,9 +4,13 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from kubesim.apiserver.allocators import PORT_MAX, PORT_MIN, PORTS_KEY
+from kubesim.apiserver.allocators import PORT_MAX, PORT_MIN, PORTS_KEY, RESERVATION_NS
 from kubesim.apiserver.requests import Request, create, delete, get, list_, patch, update
+from kubesim.etcd.requests import Put
+from kubesim.kernel.time import MINUTE
 from tests.apiserver.builders import changed, service
+
+CIDRS, IP_ADDRESSES = "servicecidrs.networking.k8s.io", "ipaddresses.networking.k8s.io"
 
 
 def addresses(api) -> list[str]:
@@ -136,3 +140,145 @@ def test_an_update_keeps_the_port_of_a_health_check(api):
     manifest = service(type="LoadBalancer", externalTrafficPolicy="Local")
     port = api(create("services", "default", manifest))["spec"]["healthCheckNodePort"]
     assert api(Request("update", "services", "default", "s", manifest))["spec"]["healthCheckNodePort"] == port
+
+
+def node_port_service(name, *entries):
+    """Each entry is (protocol, port, node port or None)."""
+    ports = [{"name": f"{protocol.lower()}-{port}", "protocol": protocol, "port": port} for protocol, port, _ in entries]
+    for port, (_, _, node_port) in zip(ports, entries, strict=True):
+        if node_port:
+            port["nodePort"] = node_port
+    return service(name, type="NodePort", ports=ports)
+
+
+def node_ports(stored) -> list[int]:
+    return [entry["nodePort"] for entry in stored["spec"]["ports"]]
+
+
+def is_free(api, port) -> bool:
+    return api.outcome(create("services", "default", node_port_service("probe", ("TCP", 80, port)), dryRun=True))[0] == 200
+
+
+def wait(api, duration_ns) -> None:
+    api.server.kernel.run_due(api.server.kernel.now_ns + duration_ns)
+
+
+def test_the_protocols_of_one_port_share_a_node_port(api) -> None:
+    manifest = node_port_service("dns", ("TCP", 53, None), ("TCP", 54, None), ("UDP", 53, None))
+    tcp, other, udp = node_ports(api(create("services", "default", manifest)))
+    assert tcp == udp != other
+    assert node_ports(api(Request("update", "services", "default", "dns", manifest))) == [tcp, other, udp]
+    api(patch("services", "default", "dns", {"spec": {"ports": manifest["spec"]["ports"][:1]}}))
+    assert (is_free(api, tcp), is_free(api, other)) == (False, True)
+
+
+def test_the_protocols_of_one_port_share_the_first_requested_node_port(api) -> None:
+    manifest = node_port_service("dns", ("SCTP", 53, None), ("TCP", 53, 30053), ("UDP", 53, 30054))
+    assert node_ports(api(create("services", "default", manifest))) == [30053, 30053, 30054]
+
+
+def test_a_node_port_is_not_shared_with_a_protocol_that_has_it_on_another_port(api) -> None:
+    manifest = node_port_service("dns", ("TCP", 53, None), ("UDP", 53, 30053), ("TCP", 54, 30053))
+    assert node_ports(api(create("services", "default", manifest)))[0] != 30053
+
+
+def test_an_update_gives_each_protocol_its_own_node_port(api) -> None:
+    manifest = node_port_service("dns", ("TCP", 53, None), ("UDP", 53, None))
+    api(create("services", "default", service("dns", ports=manifest["spec"]["ports"])))
+    assert len(set(node_ports(api(patch("services", "default", "dns", {"spec": {"type": "NodePort"}}))))) == 2
+
+
+def test_free_numbers_are_drawn_above_the_low_bands(api) -> None:
+    small = type(api)(service_cidr="10.96.0.0/27")
+    given = [small(create("services", "default", service(f"s{index}")))["spec"]["clusterIP"] for index in range(15)]
+    assert sorted(given[:14]) == [f"10.96.0.{number}" for number in range(17, 31)]
+    assert given[14] == "10.96.0.2"
+    many = node_port_service("many", *(("TCP", port, None) for port in range(1, 150)))
+    chosen = node_ports(api(create("services", "default", many)))
+    assert len(set(chosen)) == 149
+    assert PORT_MIN + 86 <= min(chosen) < max(chosen) <= PORT_MAX
+
+
+@pytest.mark.parametrize(("port", "code"), [(PORT_MIN - 1, 422), (PORT_MIN, 200), (PORT_MAX, 200), (PORT_MAX + 1, 422)])
+def test_the_ends_of_the_range_of_node_ports(api, port, code) -> None:
+    assert api.outcome(create("services", "default", node_port_service("s", ("TCP", 80, port))))[0] == code
+
+
+def test_the_data_of_a_release_that_lost_and_repeated_node_ports(api) -> None:
+    """Its record lists a freed port and lacks one in use, and two Services have the same port."""
+    api(create("services", "default", node_port_service("a", ("TCP", 80, 30001))))
+    second = api(create("services", "default", node_port_service("b", ("TCP", 80, 30002))))
+    second = changed(second, spec={**second["spec"], "ports": [{**second["spec"]["ports"][0], "nodePort": 30001}]})
+    api.server.etcd.execute(Put(b"/registry/services/specs/default/b", second))
+    api.server.etcd.execute(Put(PORTS_KEY, {"ports": {"30002": "default/b"}}))
+    assert (is_free(api, 30001), is_free(api, 30002)) == (False, True)
+    assert node_ports(api(patch("services", "default", "b", {"metadata": {"labels": {"a": "b"}}}))) == [30001]
+    api(delete("services", "default", "a"))
+    assert not is_free(api, 30001)
+    api(delete("services", "default", "b"))
+    assert is_free(api, 30001)
+
+
+def service_cidr(name, *cidrs, **metadata):
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "ServiceCIDR",
+        "metadata": {"name": name, **metadata},
+        "spec": {"cidrs": [*cidrs]},
+    }
+
+
+def test_an_address_of_a_second_service_cidr_is_accepted_while_that_is_ready(api) -> None:
+    def code_of(number):
+        return api.outcome(create("services", "default", service(f"s{number}", clusterIP=f"10.200.0.{number}")))[0]
+
+    def set_ready(status):
+        ready = {"type": "Ready", "status": status, "reason": "Test", "message": "", "lastTransitionTime": api.server.now_text()}
+        api(patch(CIDRS, "", "more", {"status": {"conditions": [ready]}}, subresource="status"))
+
+    assert code_of(1) == 422
+    api(create(CIDRS, "", service_cidr("more", "2001:db8::/120", "10.200.0.0/28", finalizers=["example.com/hold"])))
+    assert [code_of(number) for number in (0, 1, 14, 15, 16)] == [422, 200, 200, 422, 422]
+    set_ready("False")
+    assert code_of(2) == 422
+    set_ready("True")
+    assert code_of(2) == 200
+    api(delete(CIDRS, "", "more"))
+    assert code_of(3) == 422
+
+
+def test_a_second_service_cidr_is_used_once_the_first_is_full(api) -> None:
+    small = type(api)(service_cidr="10.96.0.0/30")
+    small(create(CIDRS, "", service_cidr("more", "10.200.0.0/30")))
+    given = [small(create("services", "default", service(name)))["spec"]["clusterIP"] for name in "abc"]
+    assert given == ["10.96.0.2", "10.200.0.1", "10.200.0.2"]
+    assert small.outcome(create("services", "default", service("d")))[0] == 422
+
+
+def test_a_service_whose_ip_address_was_deleted_keeps_its_address(api) -> None:
+    small = type(api)(service_cidr="10.96.0.0/30")
+    small(create("services", "default", service()))
+    small(delete(IP_ADDRESSES, "", "10.96.0.2"))
+    assert small.outcome(create("services", "default", service("any")))[0] == 422
+    assert small.outcome(create("services", "default", service("same", clusterIP="10.96.0.2")))[0] == 422
+    wait(small, 5 * MINUTE)
+    assert small(get(IP_ADDRESSES, "", "10.96.0.2"))["spec"]["parentRef"]["name"] == "s"
+
+
+def ip_address_of_no_service(address, manager):
+    metadata = {"name": address, "labels": {"ipaddress.kubernetes.io/managed-by": manager}}
+    parent = {"resource": "services", "namespace": "default", "name": "gone"}
+    return {"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": metadata, "spec": {"parentRef": parent}}
+
+
+def test_only_an_apiservers_ip_address_expires(api) -> None:
+    for address, manager in (("10.96.0.7", "ipallocator.k8s.io"), ("10.96.0.8", "ipallocator.k8s.io"), ("10.96.0.9", "example.com")):
+        api(create(IP_ADDRESSES, "", ip_address_of_no_service(address, manager)))
+    wait(api, RESERVATION_NS)
+    assert api.outcome(create("services", "default", service(clusterIP="10.96.0.7")))[0] == 422
+    wait(api, 1)
+    assert api.outcome(create("services", "default", service(clusterIP="10.96.0.9")))[0] == 422
+    assert api.outcome(create("services", "default", service(clusterIP="10.96.0.7")))[0] == 200
+    wait(api, 30 * MINUTE)
+    assert addresses(api) == ["10.96.0.1", "10.96.0.7", "10.96.0.9"]
+    assert api.server.kernel.next_time() == -1

@@ -181,6 +181,8 @@ class Startup:
     async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, config: ClusterConfig) -> ApiServer:
         flags, remote, options = self.flags, self.remote, self._server_options(config)
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
+        server.address_repair.frees_leaks = config.snapshot is None
+        server.address_repair.run()  # an earlier process may have ended between two writes
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()  # compile the stored admission webhooks and policies before the next request
         if "kubelet" in flags.chosen_components():  # print the warnings about skipped webhooks, whose Pods are only simulated
@@ -272,6 +274,7 @@ class Startup:
                 if isinstance(outcome, ApiError) and outcome.code not in (404, 409):
                     raise CannotStart(f"--etcd-servers {self.flags.etcd_servers}: {outcome.message}")
         server.custom_resources.start()
+        server.address_repair.start()
         return server
 
     def _served_bootstrap_requests(self, server: ApiServer) -> Iterator[Request]:
