@@ -6,8 +6,9 @@ The claims, each with the file in ``ha/`` that asserts it:
 2. No acknowledged write is lost, no refused write is executed, and a watch skips and repeats nothing (``clients.py``).
 3. An apiserver refuses a watch only if its revision is compacted, or after waiting for that revision (``watch_requests.py``).
 4. After each recovery, every informer, apiserver and etcd member has what was committed (``caches.py``).
-5. No two objects get the same uid (``history.py``), node port or cluster IP (``allocations.py``).
-6. Each component has at most one acting leader, which steps down before its Lease can be taken (``leaders.py``).
+5. No two objects get the same uid (``history.py``), node port or cluster IP (``allocations.py``), and a crash loses none.
+6. Each component has at most one acting leader, which steps down before its Lease can be taken (``leaders.py``). If an administrator
+   deletes or edits the Lease, a second leader may act only until the renew deadline of the first.
 7. A load balancer follows its health checks and its algorithm (``balancers.py``).
 8. The API answers, and Pods are scheduled, while a quorum, an apiserver and a load balancer can reach each other (``episodes.py``).
 9. A workload that changes during the faults converges, and keeps the controllers' invariants (``workload.py``).
@@ -32,6 +33,7 @@ RESPONSE_CODES = {200, 404, 409, 503, 504}
 HARD_SITUATIONS = {
     "failover",
     "a fault that leaves a quorum",
+    "an apiserver without a quorum",
     "a lost response",
     "a lagging apiserver",
     "a watch ahead of its apiserver",
@@ -67,14 +69,14 @@ def test_the_leaders_survive_a_slow_balancer_after_lost_messages():
     run_case(topology, ["lose_single_messages", "slow_active_balancer"])
 
 
-# Cases that once failed, each named after the seed of the test run that found it. Each has a topology, and the episodes that come before
+# Cases that once failed, each named after the watch event that the kubelets lose. Each has a topology, and the episodes that come before
 # the loss of messages. ``Topology(3, 4)`` has three control planes and four external etcd members.
 LOST_WATCH_EVENTS = {
-    "792640833": (Topology(3, 4, local_apiserver=True, balancing="source-hash", seed=3698870867), []),
-    "527956652-drawn": (Topology(3, local_apiserver=True, seed=1), []),
-    "527956652-dealt": (Topology(2, 4, local_apiserver=True, balancing="source-hash", seed=3594762474), ["lag_apiserver"]),
-    "495506750": (Topology(3, 4, local_apiserver=True, shuffle_ties=True, seed=18129607), []),
-    "119938440": (
+    "deletion-of-a-deployment-pod": (Topology(3, 4, local_apiserver=True, balancing="source-hash", seed=3698870867), []),
+    "creation-of-a-stateful-set-pod": (Topology(3, local_apiserver=True, seed=1), []),
+    "binding-of-job-pods": (Topology(2, 4, local_apiserver=True, balancing="source-hash", seed=3594762474), ["lag_apiserver"]),
+    "deletion-during-a-rollout": (Topology(3, 4, local_apiserver=True, shuffle_ties=True, seed=18129607), []),
+    "binding-of-a-stateful-set-pod": (
         Topology(3, 4, balancing="least-connections", shuffle_ties=True, seed=2537932922),
         ["lose_both_balancers", "idle_between_faults", "lose_minority", "restart_members"],
     ),

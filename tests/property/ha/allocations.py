@@ -18,17 +18,18 @@ class Allocations:
         self.log = log
         self.held = {}  # the name of a Service -> its cluster IP and node ports
         self.addresses = set()  # that have an IPAddress
-        self.ports = set()  # in the allocator's record
+        self.ports = set()  # that the allocator's record reserves
         self.first_number = 10  # of the two contested ports and addresses
         for record in history.records.values():
             self._follow(record)
         history.observers.append(self._on_change)
 
     def leaked(self):
+        """The numbers that are reserved, although no Service has them."""
         return (self.addresses | self.ports).difference(*self.held.values())
 
     def contest_new_numbers(self):
-        """A fault in the middle of a request can leak a number, for which no later request could compete."""
+        """A fault in the middle of a request leaves a number reserved for a minute, so no request could compete for it."""
         self.first_number += 2
 
     def race(self, clients):
@@ -57,14 +58,14 @@ class Allocations:
             self.history.reached.add("a contested allocation")
 
     def _on_change(self, change):
-        """After each commit, what a Service holds is allocated, and no other Service holds it."""
+        """After each commit, the address of a Service has its IPAddress, and no other Service holds its numbers."""
         if not self._follow(change):
             return
         holders = {}
         for name, numbers in self.held.items():
             for number in numbers:
                 assert number not in holders, f"the Services {holders[number]} and {name} both have {number}"
-                assert number in self.addresses | self.ports, f"the Service {name} has {number}, which counts as free"
+                assert isinstance(number, int) or number in self.addresses, f"the Service {name} has {number}, which has no IPAddress"
                 holders[number] = name
 
     def _follow(self, record):

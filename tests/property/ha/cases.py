@@ -12,6 +12,7 @@ from tests.property.ha.scene import Scene, Topology
 from tests.property.seeded import for_seeds
 
 MEMBER_COUNTS = (3, 2, 4, 5)  # a failure shrinks towards the first
+LOST_QUORUM = ("lose_majority", "split_members")  # these episodes are drawn three times as often as the others
 
 
 def topologies():
@@ -27,7 +28,7 @@ def topologies():
 
 
 def episode_lists():
-    return st.lists(st.sampled_from(list(EPISODES)), min_size=1, max_size=2)
+    return st.lists(st.sampled_from([*EPISODES, *LOST_QUORUM, *LOST_QUORUM]), min_size=1, max_size=2)
 
 
 def dealt_cases(etcd):

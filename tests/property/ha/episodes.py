@@ -2,18 +2,23 @@
 
 from copy import deepcopy
 
-from kubesim.apiserver.requests import create, list_, update_status
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.allocators import PORT_MIN
+from kubesim.apiserver.requests import create, delete, list_, update_status
+from kubesim.client.leader_election import LEASES
 from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
 from kubesim.testing import builders
 from tests.cluster.specimens import definition
+from tests.property.ha.history import ADMINISTRATOR
 from tests.property.ha.leaders import COMPONENTS
-from tests.property.ha.scene import FAILOVER_SECONDS, RECOVERY_SECONDS
+from tests.property.ha.scene import DEPOSED_SECONDS, FAILOVER_SECONDS, RECOVERY_SECONDS
 
 BALANCERS = ("lb-1", "lb-2")
 OUTAGES = ("fail-host", "pause-host", "isolate-host")
 FAULT_SECONDS = 20  # longer than a Lease lasts
 HEALTH_CHECK_SECONDS = 13  # three failed checks, the election of an etcd leader, and the clients' back-off
 RENEW_DEADLINE_SECONDS = 10
+REPAIR_SECONDS = 135  # a round of compaction, and two more repairs, which are a minute apart
 VRRP_SILENCE_NS = 3609 * MILLISECOND  # after which lb-2, with its priority of 100, takes the virtual IP
 VRRP_SECONDS = 8  # three missed advertisements, and the clients' next requests
 
@@ -92,6 +97,19 @@ def lose_minority(scene):
 def lose_majority(scene):
     for host in scene.rng.sample(scene.members, scene.rng.randint((len(scene.members) + 1) // 2, len(scene.members))):
         begin(scene, "fail-host", host=host)
+    expect_outage(scene)
+
+
+def split_members(scene):
+    """No group of members has a quorum. Every process goes on running, so only a check that needs the quorum can notice."""
+    members = scene.rng.sample(scene.members, len(scene.members))
+    size = scene.rng.randint(1, len(members) // 2)
+    begin(scene, "partition-members", groups=[members[first : first + size] for first in range(0, len(members), size)])
+    expect_outage(scene)
+
+
+def expect_outage(scene):
+    """Without a quorum, the leaders step down, every apiserver fails its health check, and no client is served."""
     lost_ns = scene.kernel.now_ns
     scene.run(RENEW_DEADLINE_SECONDS + 0.1)
     assert not scene.leaders(), "a leader has outlasted its renew deadline"
@@ -100,6 +118,8 @@ def lose_majority(scene):
     assert not scene.plane.active_balancer.healthy, "an apiserver passes its health check without a quorum"
     assert all(client.served_ns <= lost_ns for client in scene.clients), "a minority has answered"
     assert not scene.leaders()
+    if any(process.is_serving for process in scene.plane.apiservers.values()):
+        scene.reached.add("an apiserver without a quorum")
 
 
 def lose_active_balancer(scene):
@@ -248,6 +268,34 @@ def restart_leaders(scene):
     scene.expect_work(FAILOVER_SECONDS)
 
 
+def delete_leases(scene):
+    """Whoever comes first creates the Lease again. If that is not the leader, it exits at its deadline, also in an idle cluster."""
+    scene.converge()  # two leaders that both act would break the workload's invariants, as upstream's do
+    for name in scene.rng.sample(COMPONENTS, 2):
+        scene.wait(scene.rng.randrange(2000))
+        old_leader = scene.edit_lease(name, scene.rng.choice((None, None, {"holderIdentity": ""})))
+        scene.rest(3)
+        holder = scene.cluster.apiserver.peek(LEASES, "kube-system", name)["spec"]["holderIdentity"]
+        assert holder, f"no candidate has taken the Lease of {name}"
+        scene.rest(DEPOSED_SECONDS - 3)
+        assert [each.elector.identity for each in scene.plane.candidates if each.name == name and each.is_leader] == [holder]
+        assert old_leader.is_running == (holder == old_leader.identity)
+    scene.expect_work(3)
+
+
+def hold_lease(scene):
+    """An administrator stops a component by taking its Lease, for longer than the candidates' own duration."""
+    scene.converge()
+    name = scene.rng.choice(COMPONENTS)
+    seconds = scene.rng.randint(18, 24)
+    old_leader = scene.edit_lease(name, {"holderIdentity": ADMINISTRATOR, "leaseDurationSeconds": seconds})
+    scene.rest(DEPOSED_SECONDS)
+    assert not old_leader.is_running, f"{name} has outlasted its renew deadline"
+    scene.rest(seconds - DEPOSED_SECONDS - 1)
+    assert name not in scene.leaders(), f"{name} has taken the administrator's Lease before it expired"
+    scene.expect_work(FAILOVER_SECONDS)
+
+
 def miss_compaction(scene):
     """A host is isolated until etcd has compacted what its apiserver would watch next."""
     begin(scene, "isolate-host", host=scene.rng.choice(scene.masters))
@@ -262,7 +310,27 @@ def race_for_allocations(scene):
         scene.allocations.race(scene.rng.sample(scene.clients, 4))
         scene.wait(scene.rng.choice((4, 10, 100)))
     scene.converge()
-    assert scene.allocations.leaked() == leaked_before, "an address or a node port is allocated, but no Service has it"
+    assert scene.allocations.leaked() <= leaked_before, "an address or a node port is allocated, but no Service has it"
+
+
+def crash_between_writes(scene):
+    """An apiserver reserves numbers, and dies before it writes their Service. The others free them, although the cluster is idle."""
+    scene.converge()
+    host = scene.rng.choice(scene.masters[1:])
+    address, port = "10.96.0.200", PORT_MIN + 5  # no other request gets these
+    service = builders.service("interrupted", type="NodePort", clusterIP=address, ports=[{"port": 80, "nodePort": port}])
+    scene.pinned_clients[host].link.send_once(create("services", "default", deepcopy(service)), lambda outcome: None)
+    awaited = scene.rng.choice((address, port))
+    for _ in range(500):
+        if awaited not in scene.allocations.leaked():
+            scene.wait(1)
+    assert awaited in scene.allocations.leaked()
+    scene.inject("fail-host", host=host, process="kube-apiserver")
+    scene.rest(REPAIR_SECONDS)
+    assert address not in scene.allocations.leaked(), "an IPAddress without a Service has stayed"
+    outcome = scene.call(create("services", "default", service))
+    assert not isinstance(outcome, ApiError), outcome
+    scene.call(delete("services", "default", "interrupted"))
 
 
 def miss_new_policies(scene):
@@ -308,6 +376,7 @@ _FUNCTIONS = (
     lose_apiserver,
     lose_minority,
     lose_majority,
+    split_members,
     lose_active_balancer,
     lose_both_balancers,
     cut_backend,
@@ -320,8 +389,11 @@ _FUNCTIONS = (
     restart_members,
     restart_apiservers,
     restart_leaders,
+    delete_leases,
+    hold_lease,
     miss_compaction,
     race_for_allocations,
+    crash_between_writes,
     miss_new_policies,
     idle_between_faults,
 )

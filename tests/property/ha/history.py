@@ -8,6 +8,7 @@ from kubesim.kernel.time import SECOND, parse_time
 
 CONFIG_MAPS = b"/registry/configmaps/default/"
 ELECTION_LEASES = b"/registry/leases/kube-system/"
+ADMINISTRATOR = "administrator"  # the holder that an episode writes into a Lease
 TIERS = ("x", "y")
 
 
@@ -57,7 +58,7 @@ class History:
             self._check_uid(change)
             if change.key.startswith(CONFIG_MAPS):
                 self._add(change)
-            elif change.key.startswith(ELECTION_LEASES):
+            elif change.key.startswith(ELECTION_LEASES) and change.previous and change.value:
                 self._check_lease(change.previous.value["spec"], change.value["spec"])
         self.revision = store.revision
 
@@ -90,7 +91,9 @@ class History:
             assert uid == change.previous.value["metadata"]["uid"]
 
     def _check_lease(self, old, new):
-        if new["holderIdentity"] != old["holderIdentity"]:
+        """Only an administrator takes a Lease from its holder before it has expired."""
+        holder = old.get("holderIdentity")
+        if holder and new.get("holderIdentity", "") not in (holder, ADMINISTRATOR, ""):
             expiry_ns = parse_time(old["renewTime"]) + old["leaseDurationSeconds"] * SECOND
             assert parse_time(new["acquireTime"]) >= expiry_ns, f"the Lease {old} was taken before it expired: {new}"
             self.reached.add("failover")

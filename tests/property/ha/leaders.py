@@ -16,6 +16,7 @@ class LeaderChecks:
         self.candidates = {f"{each.host_name}/{each.name}": each for each in plane.candidates}
         self.electors = {}  # by identity
         self.links = {}  # by (address, number of a connection)
+        self.deposed_until_ns = {}  # by elector: until then it may lead although an administrator has taken its Lease
         plane.observers.append(self._on_reconcile)
 
     def observe(self, source, destination, message):
@@ -38,12 +39,13 @@ class LeaderChecks:
 
     def check_leases(self):
         for name in COMPONENTS:
-            leaders = self._leaders_of(name)
+            now_ns = self.plane.kernel.now_ns
+            leaders = [each for each in self._leaders_of(name) if self.deposed_until_ns.get(each.elector, 0) < now_ns]
             assert len(leaders) <= 1, f"{name} leads on {[each.host_name for each in leaders]}"
             if leaders and self.plane.store.revision >= self.history.revision:  # the most current member may be down
                 lease = self.plane.apiserver.peek(LEASES, "kube-system", name)["spec"]
                 assert lease["holderIdentity"] == leaders[0].elector.identity
-                assert 0 <= self.plane.kernel.now_ns - parse_time(lease["renewTime"]) <= LEADERSHIP_NS_MAX, f"{name} did not step down"
+                assert 0 <= now_ns - parse_time(lease["renewTime"]) <= LEADERSHIP_NS_MAX, f"{name} did not step down"
 
     def _leaders_of(self, name):
         return [each for each in self.plane.candidates if each.name == name and each.is_leader]

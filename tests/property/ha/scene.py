@@ -6,7 +6,9 @@ from unittest import mock
 
 from kubesim import Cluster
 from kubesim.api.conditions import is_true
-from kubesim.apiserver.requests import create
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import create, delete, patch
+from kubesim.client.leader_election import LEASES
 from kubesim.cluster.candidates import ComponentAddress
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.testing import builders
@@ -21,6 +23,7 @@ from tests.property.ha.workload import CONTROLLERS, Workload, install
 
 COMPACTION_NS = 8 * SECOND  # short enough for a watch to fall behind a compaction during one fault
 FAILOVER_SECONDS = 20  # the Lease's duration, and a round before and after it
+DEPOSED_SECONDS = 11  # the renew deadline, and the time that an administrator's request takes
 RECOVERY_SECONDS = 45  # an apiserver takes up to 30 s to notice that its watch on etcd is dead
 
 
@@ -58,7 +61,7 @@ class Scene:
             client.watch()
         start_informers(rng.choice(self.clients).link)
         self.halted_addresses = set()  # of the processes that are stopped or paused
-        self._leader_checks = LeaderChecks(plane, self.history, self.halted_addresses)
+        self.leader_checks = LeaderChecks(plane, self.history, self.halted_addresses)
         self._watch_requests = WatchRequests(plane, reached)
         self._send = plane.network.send
         plane.network.send = self._check_and_send
@@ -77,8 +80,21 @@ class Scene:
     def leaders(self):
         return {each.name: each for each in self.plane.candidates if each.is_leader}
 
+    def edit_lease(self, name, spec):
+        """Patch a component's Lease, or delete it if ``spec`` is None. Return the leader's elector, which may act until its deadline."""
+        elector = self.leaders()[name].elector
+        self.leader_checks.deposed_until_ns[elector] = self.kernel.now_ns + DEPOSED_SECONDS * SECOND
+        self.log(f"patch the Lease of {name} with {spec}" if spec else f"delete the Lease of {name}")
+        request = patch(LEASES, "kube-system", name, {"spec": spec}) if spec else delete(LEASES, "kube-system", name)
+        outcomes = []
+        self.workload.link.send(request, outcomes.append)
+        while not outcomes:
+            self.wait(10)
+        assert not isinstance(outcomes[0], ApiError), outcomes
+        return elector
+
     def _check_and_send(self, source, destination, message):
-        self._leader_checks.observe(source, destination, message)
+        self.leader_checks.observe(source, destination, message)
         self._watch_requests.observe(source, destination, message)
         self._send(source, destination, message)
 
@@ -92,7 +108,7 @@ class Scene:
         if self.rng.random() < 0.06:
             self.allocations.race(self.rng.sample(self.clients, 3))
         self.wait(self.rng.randrange(milliseconds_max))
-        self._leader_checks.check_leases()
+        self.leader_checks.check_leases()
         for process in self.plane.apiservers.values():
             if process.server is not None and process.server.compactor.interval_ns != COMPACTION_NS:
                 process.server.compactor.interval_ns = COMPACTION_NS
