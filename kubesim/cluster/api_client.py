@@ -76,8 +76,13 @@ class HAClient:
     def call(self, request: Request) -> Any:
         """Send a request, run the simulation until the response arrives, and return it. Raises ApiError (504 after five minutes)."""
         responses: list[Any] = []
+        doomed = self.peek(request.resource, request.namespace, request.name) if request.verb == "delete" else None
+        retried_count = self.link.retried_count
         self.link.send(request, responses.append)
         self.wait(lambda: bool(responses))
+        is_not_found = isinstance(responses[0], ApiError) and responses[0].code == 404
+        if doomed is not None and is_not_found and self.link.retried_count > retried_count:
+            return doomed  # the first attempt has deleted the object, and its response was lost
         if isinstance(responses[0], ApiError):
             raise responses[0]
         return responses[0]

@@ -426,3 +426,12 @@ def test_a_concurrent_write_comes_before_the_request_that_it_hits(cluster: Clust
     page = cluster.run_until_converged().get("ConfigMap", "page")
     assert codes == [409]
     assert not page["metadata"].get("labels")
+
+
+def test_a_delete_whose_response_is_lost_succeeds(cluster: Cluster) -> None:
+    cluster.apply(config_map("page"))
+    cluster.run_until_converged().inject("crash", component="kube-apiserver", at="5ms", duration="1s")
+    cluster.delete("ConfigMap", "page")
+    assert cluster.apiserver.link.retried_count
+    with pytest.raises(ApiError, match="not found"):
+        cluster.delete("ConfigMap", "page")
