@@ -62,6 +62,7 @@ nav:
   - guides/test-operators.md
   - guides/spawn.md
   - guides/hypothesis.md
+  - guides/control-planes.md
 - Engine and servers:
   - guides/embed.md
   - guides/load.md
