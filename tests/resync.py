@@ -10,6 +10,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.api.meta import controller_of, finalizers_of, key_of, uid_of
+from kubesim.apiserver.metadata import equal_except_version
 from kubesim.controllers.budget_members import BudgetMembers
 
 COMPONENTS = ("kube-controller-manager", "kube-scheduler")
@@ -20,7 +21,7 @@ def is_change(request, obj):
     """A retry records Events and may renew the reasons in a Pod's condition. An HPA's status shows a history that a restart loses."""
     if request.resource.startswith(("events", "leases", "horizontalpodautoscalers")):
         return False
-    if request.user.startswith("system:node:"):  # kubelets are not restarted, and a crash loop goes on in the background
+    if request.user.startswith("system:node:"):  # a crash loop goes on in the background; ``restarts.py`` compares what kubelets write
         return False
     return not (request.user == "kube-scheduler" and request.subresource == "status" and not obj["status"].get("nominatedNodeName"))
 
@@ -54,10 +55,14 @@ def no_changes(cluster):
     stale_budgets = stale_budgets_of(cluster)
     changes = []
     budgets = {each["metadata"]["uid"]: each for each in server.peek_all("poddisruptionbudgets.policy")}
+    claims = {uid_of(each): each for each in server.peek_all("persistentvolumeclaims")}
     deleted_uids = {uid_of(each) for each in server.peek_all("statefulsets.apps") if "foregroundDeletion" in finalizers_of(each)}
 
     def record(now_ns, request, obj, revision):
         if is_of_deleted_set(obj, deleted_uids) or (obj.get("kind") == "PodDisruptionBudget" and key_of(obj) in stale_budgets):
+            return
+        # A loaded claim counts as never updated. As upstream, its first update is then stored even if it changes nothing.
+        if uid_of(obj) in claims and equal_except_version(obj, claims[uid_of(obj)]) and request.verb == "update":
             return
         if is_change(request, obj) and not is_new_scale(budgets.get(obj["metadata"].get("uid")), obj):
             changes.append(f"{request.user}: {request.verb} {request.resource} {obj['metadata'].get('name')} {request.subresource}")

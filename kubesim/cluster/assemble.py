@@ -29,6 +29,7 @@ from kubesim.controllers.selection import select_controllers
 from kubesim.etcd.local import LocalEtcd
 from kubesim.faults.effects import ActiveEffects, Undo
 from kubesim.kernel.loop import Kernel
+from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import PreemptionLog, Scheduler
 
@@ -338,7 +339,10 @@ def start_kubelets(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, 
 
             kubelets.behaviour_overrides.append(config.snapshot.derived(DumpedStartUps))
         # Take over the dump's nodes. ``held`` has the uids of the objects that must stay as they were dumped.
-        kubelets.adopt_nodes(config.snapshot.held, config.snapshot.down_nodes)
+        kubelets.adopt_nodes(config.snapshot.held, config.snapshot.down_nodes, is_dump=config.snapshot.has_dumped_nodes)
+        for name, conditions in config.snapshot.simulated_pressure.items():
+            if isinstance(agent := kubelets.nodes.get(name), AdoptingAgent):
+                agent.adopt_pressure(conditions)
     for node in config.nodes:
         kubelets.add_node(node)
     return kubelets

@@ -11,6 +11,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, Self, Unpack
 
+from kubesim.api.conditions import is_true
 from kubesim.api.meta import key_of, uid_of
 from kubesim.api.problems import Problem
 from kubesim.apiserver.metadata import stored_objects
@@ -220,6 +221,17 @@ def _as_stored(parts: ControlPlane, resource: Resource) -> list[Object]:
     return stored_objects(parts.store.range(*resource.whole_range).kvs)
 
 
+def _simulated_pressure(parts: ControlPlane, nodes: Mapping[str, Object]) -> dict[str, list[str]]:
+    """Return the pressure conditions that the simulated kubelets have set, and that the stored ``nodes`` still have, by node."""
+    pressure = {}
+    for name, agent in parts.kubelets.nodes.items():
+        if name in nodes and agent.monitor is not None:
+            conditions = sorted(each for each in agent.monitor.ever_true_conditions if is_true(nodes[name], each))
+            if conditions:
+                pressure[name] = conditions
+    return pressure
+
+
 def capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     """Return a snapshot of the cluster's current objects, time and options."""
     origin = config.snapshot or Snapshot("")
@@ -233,9 +245,10 @@ def capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
         if uid_of(obj) in origin.held and key in before and _mutable_state(obj) == _mutable_state(before[key])
     }
     kubelets = parts.kubelets.nodes
-    snapshot.down_nodes = {
-        name for name in objects["nodes"] if name not in kubelets or not (kubelets[name].alive and kubelets[name].connected)
-    }
+    # A node that is shutting down would never power off in the loaded cluster.
+    running = {name for name, agent in kubelets.items() if agent.is_online and agent.shutdown is None}
+    snapshot.down_nodes = objects["nodes"].keys() - running
+    snapshot.simulated_pressure = _simulated_pressure(parts, objects["nodes"]) if snapshot.has_dumped_nodes else {}
     snapshot.options = {name: getattr(config, name) for name in SAVED_OPTIONS} | {"watch_latency": config.watch_latency_ns}
     snapshot.unsaved_options = [option for field, option in CODE_OPTIONS.items() if getattr(config, field)]
     scheduler = config.scheduler

@@ -8,7 +8,7 @@ A ``PodWorker`` runs the state machine of one Pod. ``worker.handle`` takes a mes
 Pod object has changed, or (RESUME, each container's readiness delay) to set the timers of a state that was rebuilt from the Pod's status.
 """
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from typing import Any
 
 from kubesim.api.meta import uid_of, with_annotations
@@ -16,8 +16,10 @@ from kubesim.api.resizes import effective_pod_spec
 from kubesim.kubelet import recovery
 from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
+from kubesim.kubelet.node_conditions import has_unknown_readiness, reported_pressure
 from kubesim.kubelet.pod_state import RESUME, RUNNING, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
+from kubesim.kubelet.registration import image_name_of
 from kubesim.kubelet.static_pods import HASH_ANNOTATION, MIRROR_ANNOTATION, StaticPodWorker, is_mirror
 from kubesim.kubelet.worker.running import run_container
 from kubesim.kubelet.worker.scripts import run_quietly
@@ -31,10 +33,14 @@ _CSI_VOLUME_SOURCES = frozenset(SOURCES)
 class AdoptingAgent(NodeAgent):
     """The kubelet of a node that had Pods before the kubelet started."""
 
-    __slots__ = ("_frozen_pods",)
+    __slots__ = ("_frozen_pods", "_has_exact_images", "_is_simulated")
 
-    def adopt(self, pods: Iterable[Object], frozen_uids: Container[str] = ()) -> None:
-        """Take over the Pods that are bound to the node. Those in ``frozen_uids`` stay as they are until they are changed."""
+    def adopt(self, pods: Iterable[Object], frozen_uids: Container[str] = (), is_simulated: bool = False) -> None:
+        """Take over the Pods that are bound to the node. Those in ``frozen_uids`` stay as they are until they are changed.
+
+        ``is_simulated`` means that the former kubelet was a simulated one too, and that the node does not come from a dump.
+        """
+        self._is_simulated = is_simulated
         self._frozen_pods: list[Object] = []
         del self.workers  # so that the first access to it calls ``__getattr__``, which adopts the frozen Pods
         resumed: list[Object] = []  # Pods that continue in the state that their status reports
@@ -62,10 +68,7 @@ class AdoptingAgent(NodeAgent):
         if name != "workers":
             raise AttributeError(name)
         self.workers = {}
-        for image in self.node["status"].get("images", ()):
-            if image.get("names"):
-                name = image["names"][-1].removeprefix("docker.io/").removeprefix("library/")  # as Pods usually write it
-                self.images.preload(name, image.get("sizeBytes", 0))
+        self._adopt_listed_images()
         frozen_pods, self._frozen_pods = self._frozen_pods, []
         for pod in frozen_pods:
             self._adopt_pod(pod, is_frozen=True)
@@ -93,10 +96,28 @@ class AdoptingAgent(NodeAgent):
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
             if container.attempt:  # it has been started before, so its image is on the node
-                self.images.preload(container.parsed.image, size_bytes=0)
+                self._adopt_image(container.parsed.image)
                 if container.parsed.command is not None:  # for its log and its files; its status shows how it has gone so far
                     container.command_run = run_quietly(worker, container, container.parsed.command)
         return worker
+
+    def _adopt_listed_images(self) -> None:
+        self._has_exact_images = self._is_simulated  # whether a simulated kubelet has written the whole list
+        for image in self.node["status"].get("images", ()):
+            if image.get("names"):
+                name = image_name_of(image) if self._is_simulated else None
+                if name is None:
+                    self._has_exact_images = False
+                    name = image["names"][-1].removeprefix("docker.io/").removeprefix("library/")  # as Pods usually write it
+                self.images.preload(name, image.get("sizeBytes", 0))
+
+    def _adopt_image(self, image: str) -> None:
+        """Record the image of a container. The Node's status may not list it yet, or not under this name."""
+        if not self._has_exact_images:
+            self.images.preload(image, size_bytes=0)
+        elif not self.images.has_image(image, self.kernel.now_ns):
+            self.images.preload(image, self.model.image(image).size_bytes)
+            self.images_changed(self.kernel.now_ns)
 
     def _adopt_volumes(self, pod: Object) -> None:
         for volume in pod["spec"].get("volumes", ()):
@@ -116,9 +137,27 @@ class AdoptingAgent(NodeAgent):
                     run_container(worker, each.parsed.index, each.attempt, each.started_ns, each.parsed.restart == "Always")
             worker.handle((RESUME, [worker.behaviour.of(each.parsed.name).ready_after_ns for each in containers]))
 
-    def report_ready(self) -> None:
+    def adopt_status(self, stored: Object) -> None:
+        """Keep the status that the ``stored`` Node has, instead of registering again, and go on renewing the Lease."""
+        self.node = {**stored, "status": {**stored["status"], "nodeInfo": self.node["status"]["nodeInfo"]}}
+        self.status.is_first_stored = True
+        self.resume_lease()
+        if self._is_simulated:
+            self.adopt_pressure(reported_pressure(stored["status"]))
+            plugin = self.kubelets.config.volume_plugins.get("persistentVolumeClaim")
+            self.status.resume(plugin.volumes_in_use(self.name) if isinstance(plugin, CsiPlugin) else None)
+        if self.alive and has_unknown_readiness(stored["status"]["conditions"]):  # it was saved while its heartbeats were missed
+            self._report_ready()
+
+    def adopt_pressure(self, conditions: Sequence[str]) -> None:
+        """Take over the pressure conditions that a former kubelet has set, so that they end once their cause is gone."""
+        if conditions and self.alive:
+            _ = self.workers  # on this first use, the images are adopted, which take up the disk too
+            self.ensure_monitor().resume(conditions)
+
+    def _report_ready(self) -> None:
         """Correct the status of the node and of its Pods, which the node lifecycle controller has marked as not ready."""
-        self._register_as_ready()
+        self.registrar.register_again()
         for worker in self.workers.values():
             worker.state.dirty = True
             worker.queue_status()

@@ -3,7 +3,7 @@
 ``NodeAgent`` implements ``Node``, and ``PodWorker`` implements ``Worker``. The protocols avoid an import cycle with these classes.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from kubesim.client.events import EventRecorder
@@ -56,8 +56,11 @@ class Node(Protocol):
     def event(self, type_: str, reason: str, message: str) -> None:
         """Record an Event about the node."""
 
-    def write_conditions(self, changed: dict[str, Object]) -> None:
-        """Update node conditions, by type."""
+    def conditions_changed(self, types: Sequence[str]) -> None:
+        """Report the node's conditions of these types now."""
+
+    def report_shutdown(self) -> None:
+        """Report the node as not ready, until it has booted again."""
 
     def images_changed(self, done_ns: int) -> None:
         """Report the node's images in its first regular status update after the time ``done_ns``."""

@@ -6,6 +6,7 @@ Upstream: pkg/util/parsers (ParseImageName), github.com/distribution/reference (
 import re
 from fnmatch import fnmatchcase
 from functools import lru_cache
+from hashlib import blake2b
 
 _LABEL = "[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
 _HOST = rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"
@@ -38,6 +39,11 @@ def repository_of(image: str) -> str:
     if not slash:
         return f"docker.io/library/{name}"
     return name if "." in first or ":" in first or first == "localhost" else f"docker.io/{name}"
+
+
+def digest_of(image: str) -> str:
+    """The SHA-256 digest of an image. Unless the name pins one, it is made up from the name."""
+    return image.partition("@sha256:")[2] or blake2b(image.encode(), digest_size=32).hexdigest()
 
 
 def _full_name(image: str) -> str:

@@ -11,7 +11,7 @@ Upstream: pkg/kubelet, which runs as one process per node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection, Container
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api.conditions import is_down, is_true
@@ -26,11 +26,11 @@ from kubesim.kernel.time import SECOND
 from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.exec_rules import ExecRule
-from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX, pod_cidr
+from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX, node_address, pod_cidr
 from kubesim.kubelet.interfaces.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
-from kubesim.kubelet.node_agent import NodeAgent, has_unknown_readiness
+from kubesim.kubelet.node_agent import NodeAgent
 from kubesim.kubelet.pod_state import KILL
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import complete_node
@@ -67,8 +67,9 @@ class Kubelets(SharedState):
         self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
         self._next_node_index = 0  # determines a node's address and Pod CIDR; wraps around once all Pod CIDRs were used
-        # The Pod CIDRs that a new node must not get: those of adopted nodes, or of the nodes that existed when the index wrapped around.
+        # What a new node must not get: the Pod CIDRs and addresses of adopted nodes, or of all nodes when the index wrapped around.
         self._used_cidrs: set[str | None] = set()
+        self._used_addresses: set[str] = set()
         self._pods_without_kubelet: dict[str, dict[str, Object]] = {}  # by the name of their node, then by uid
         self.stages: Stages | None = None  # the controller of kwok's Stages; None until their CRD is established
         self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
@@ -87,11 +88,12 @@ class Kubelets(SharedState):
 
     # Nodes
 
-    def add_node(self, node: Object, is_stored: bool = False) -> NodeAgent:
+    def add_node(self, node: Object, is_stored: bool = False, waits_for_admission: bool = False) -> NodeAgent:
         """Register a node and run its kubelet. ``node`` needs only a name; capacity, addresses and podCIDR have defaults.
 
         A node that is given as not ready stays down until ``restore``. With ``is_stored``, its Node exists already and is not created.
-        Raises ValueError for a duplicate name or an invalid podCIDR.
+        Raises ValueError for a duplicate name or an invalid podCIDR. So does a webhook or policy that denies the Node, unless the kubelet
+        ``waits_for_admission``.
         """
         defaulted_node = self._with_defaults(node)
         name = defaulted_node["metadata"]["name"]
@@ -103,7 +105,7 @@ class Kubelets(SharedState):
         agent = self.nodes[name] = agent_class(self, defaulted_node)
         agent.alive = not is_down(node)
         self._next_node_index += 1
-        agent.register(is_stored)
+        agent.registrar.register(is_stored, waits_for_admission)
         if isinstance(agent, AdoptingAgent):
             agent.adopt(self._pods_without_kubelet.pop(name).values())
         self.isolated.discard(name)
@@ -112,16 +114,19 @@ class Kubelets(SharedState):
             listener(agent)
         return agent
 
-    def adopt_nodes(self, frozen_pod_uids: Container[str], down: Container[str], only: Container[str] | None = None) -> None:
+    def adopt_nodes(
+        self, frozen_pod_uids: Container[str], down: Container[str], only: Container[str] | None = None, is_dump: bool = False
+    ) -> None:
         """Start a kubelet for each Node that exists in the API, and let it take over the node's Pods.
 
         Args:
             frozen_pod_uids: The uids of the Pods that must stay exactly as they are until something changes them.
             down: The names of the nodes that start powered off.
             only: If given, the names of the only nodes that get a kubelet.
+            is_dump: Whether the Nodes come from a real cluster. Their statuses then stay, such as a pressure whose cause is not simulated.
         """
         stored = self.factory.informer("nodes").objects
-        self._used_cidrs = {node["spec"].get("podCIDR") for node in stored.values()}
+        self._avoid_networks_of(stored.values())
         for name, node in stored.items():
             if only is not None and name not in only:
                 continue
@@ -129,30 +134,39 @@ class Kubelets(SharedState):
             agent = self.nodes[name] = AdoptingAgent(self, self._with_defaults({**node, "spec": spec}))
             self._next_node_index += 1
             agent.alive = name not in down
-            agent.adopt(self._pods_without_kubelet.pop(name, {}).values(), frozen_pod_uids)
-            if node["status"].get("conditions"):
-                # The Node has reported a status before. Keep it instead of registering again, and only go on renewing the Lease.
-                agent.node = {**node, "status": {**node["status"], "nodeInfo": agent.node["status"]["nodeInfo"]}}
-                agent.resume_lease()
-                if agent.alive and has_unknown_readiness(node["status"]["conditions"]):  # it was saved while its heartbeats were missed
-                    agent.report_ready()
+            agent.adopt(self._pods_without_kubelet.pop(name, {}).values(), frozen_pod_uids, is_simulated=not is_dump)
+            # A manifest may give conditions too, but a simulated kubelet always reports addresses.
+            is_registered = node["status"].get("conditions") and (is_dump or node["status"].get("addresses"))
+            if is_registered:
+                agent.adopt_status(node)
             elif agent.alive:
-                agent.register()
+                agent.registrar.register()
+
+    def _avoid_networks_of(self, nodes: Collection[Object]) -> None:
+        self._used_cidrs = {node["spec"].get("podCIDR") for node in nodes}
+        self._used_addresses = {each["address"] for node in nodes for each in (node.get("status") or {}).get("addresses") or ()}
 
     def _with_defaults(self, node: Object) -> Object:
-        """Advance to a node index whose Pod CIDR is free, and return the Node with its missing fields filled in."""
-        while self._next_node_index >= NODE_COUNT_MAX or (self._used_cidrs and pod_cidr(self._next_node_index) in self._used_cidrs):
+        """Advance to a node index whose Pod CIDR and address are free, and return the Node with its missing fields filled in."""
+        while self._next_node_index >= NODE_COUNT_MAX or (self._used_cidrs and self._is_taken(self._next_node_index, node)):
             if self._next_node_index < NODE_COUNT_MAX:
                 self._next_node_index += 1
             elif len(self.nodes) < NODE_COUNT_MAX:
                 self._next_node_index = 0
-                self._used_cidrs = {agent.node["spec"].get("podCIDR") for agent in self.nodes.values()}
+                self._avoid_networks_of([agent.node for agent in self.nodes.values()])
             else:
                 raise ValueError(f"node: a cluster has at most {NODE_COUNT_MAX:,} nodes")
         return complete_node(node, self._next_node_index, self.config.node_capacity, self.config.version, self.kernel.now_ns)
 
+    def _is_taken(self, index: int, node: Object) -> bool:
+        """Whether another node has the Pod CIDR of this index, or the address that ``node`` would get from it."""
+        needs_address = not (node.get("status") or {}).get("addresses")
+        return pod_cidr(index) in self._used_cidrs or (needs_address and node_address(index) in self._used_addresses)
+
     def next_index(self) -> int:
         """Reserve a node index, from which a node's address and Pod CIDR are derived."""
+        while node_address(self._next_node_index) in self._used_addresses:
+            self._next_node_index += 1
         self._next_node_index += 1
         return self._next_node_index - 1
 

@@ -10,21 +10,15 @@ from hashlib import blake2b
 from kubesim.api.meta import labels_of, without_keys
 from kubesim.api.node_labels import HOSTNAME, registered_labels
 from kubesim.kernel.time import format_micro_time, format_time
-from kubesim.kubelet.image_names import repository_of
+from kubesim.kubelet.image_names import digest_of, repository_of
 from kubesim.kubelet.interfaces.cni import node_address, pod_cidr
 from kubesim.kubelet.interfaces.cri import ImageService
+from kubesim.kubelet.node_conditions import healthy_conditions
 from kubesim.types import Object
 
-CONDITIONS = (  # (type, status, reason, message) on a healthy node
-    ("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
-    ("DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
-    ("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
-    ("Ready", "True", "KubeletReady", "kubelet is posting ready status"),
-)
 VOLUME_FIELDS = ("volumesAttached", "volumesInUse")
 ENDPOINTS = {"kubeletEndpoint": {"Port": 10250}}
 IMAGE_CACHE_SIZE = 4096
-CONDITIONS_CACHE_SIZE = 16
 
 
 def complete_node(node: Object, index: int, capacity: Mapping[str, str], version: str, now_ns: int) -> Object:
@@ -67,32 +61,10 @@ def node_status(given: Object, name: str, index: int, capacity: Mapping[str, str
     return {**{key: value for key, value in given.items() if key not in status and key != "phase"}, **status}
 
 
-@lru_cache(CONDITIONS_CACHE_SIZE)  # nodes that register in the same second share their conditions
-def healthy_conditions(now: str) -> list[Object]:
-    """The four conditions of a healthy node, with upstream's reasons and messages."""
-    return [
-        {"type": type_, "status": status, "lastHeartbeatTime": now, "lastTransitionTime": now, "reason": reason, "message": message}
-        for type_, status, reason, message in CONDITIONS
-    ]
-
-
 def lacks_kubelet_status(node: Object) -> bool:
     """Whether no kubelet has written a Node's status. It then has no conditions, or those of the node lifecycle controller."""
     conditions = node["status"].get("conditions")
     return not conditions or conditions[0].get("reason") == "NodeStatusNeverUpdated"
-
-
-def with_ready_conditions(status: Object, now_ns: int) -> Object:
-    """The status with the kubelet's four conditions healthy again. Conditions of other components are kept."""
-    now = format_time(now_ns)
-    old = {condition["type"]: condition for condition in status.get("conditions") or ()}
-    conditions = []
-    for condition in healthy_conditions(now):
-        previous = old.pop(condition["type"], None)
-        if previous is not None and previous["status"] == condition["status"]:
-            condition = {**condition, "lastTransitionTime": previous.get("lastTransitionTime", now)}
-        conditions.append(condition)
-    return {**status, "conditions": [*conditions, *old.values()]}
 
 
 def with_stored_volumes(status: Object, stored: Object) -> Object:
@@ -121,7 +93,7 @@ def allocatable_changes(old: Object, new: Object) -> Object:
 
 def merge_registration(existing: Object, registering_node: Object) -> Object:
     """An existing Node after a kubelet has taken it over: the kubelet's labels are set again, and a missing podCIDR is added."""
-    labels = {**(existing["metadata"].get("labels") or {}), **registering_node["metadata"]["labels"]}
+    labels = {**labels_of(existing), **labels_of(registering_node)}
     spec: Object = {**(existing.get("spec") or {})}
     if "podCIDR" in registering_node["spec"]:  # a restored node may have none
         spec.setdefault("podCIDR", registering_node["spec"]["podCIDR"])
@@ -161,6 +133,20 @@ def _image_status(image: str, ref: str, size_bytes: int) -> Object:
     name = image.partition("@")[0]
     tag = name.rpartition("/")[2].partition(":")[2]
     return {"names": [ref, f"{repository_of(image)}:{tag or 'latest'}"], "sizeBytes": size_bytes}
+
+
+def image_name_of(reported: Object) -> str | None:
+    """Return the name by which Pods have pulled an entry of ``status.images``, or None if no simulated kubelet has reported it.
+
+    The entry has the full name, such as ``docker.io/library/nginx:latest`` for ``nginx``. But its digest is a hash of the Pods' name.
+    """
+    ref, tagged = reported["names"][0], reported["names"][-1]
+    digest = ref.partition("@")[2]
+    spellings = []
+    for name in (tagged.removesuffix(":latest"), tagged):
+        without_registry = name.removeprefix("docker.io/")
+        spellings += [without_registry.removeprefix("library/"), without_registry, name.replace("/library/", "/", 1), name]
+    return next((name for name in spellings if digest == f"sha256:{digest_of(name)}"), None)
 
 
 def address_of(node: Object) -> str:

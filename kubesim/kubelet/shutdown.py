@@ -8,7 +8,7 @@ Upstream: pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go (processShutdow
 from bisect import bisect_right
 from collections.abc import Sequence
 
-from kubesim.kernel.time import SECOND, format_time
+from kubesim.kernel.time import SECOND
 from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.pod_state import KILL
 
@@ -41,12 +41,8 @@ class Shutdown:
         self._remaining: list[Worker] = []  # the Pods of that group that have not terminated yet
         self._timer = 0
         agent.event("Normal", "NodeShutdown", "Shutdown manager detected shutdown event")
-        now = format_time(agent.kernel.now_ns)
-        explanation = {"reason": "KubeletNotReady", "message": "node is shutting down"}
-        ready = {"type": "Ready", "status": "False", "lastHeartbeatTime": now, "lastTransitionTime": now, **explanation}
         agent.event("Normal", "NodeNotReady", f"Node {agent.name} status is now: NodeNotReady")
-        if agent.connected:
-            agent.write_conditions({"Ready": ready})
+        agent.report_shutdown()
         self._terminate_next_group()
 
     def _terminate_next_group(self) -> None:

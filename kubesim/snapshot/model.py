@@ -50,6 +50,7 @@ class Snapshot:
         expected_pods: The dumped ``status.expectedPods`` of each PodDisruptionBudget by uid, used when its Pods' owners cannot be read.
         external_admission: The dump's webhook configurations and policy bindings, which are not among ``objects``.
         down_nodes: Nodes whose kubelet does not run.
+        simulated_pressure: In a saved dump, the pressure conditions that arose in the simulation, by node. Unlike dumped ones, they end.
         service_cidr: The range of Service addresses.
         revision: The store's revision in a saved cluster; 0 for a dump, whose objects are renumbered.
         options: A saved cluster's ``ClusterConfig`` fields.
@@ -74,6 +75,7 @@ class Snapshot:
     warning_subjects: dict[str, tuple[str, list[str]]] = field(default_factory=dict)
     external_admission: list[Object] = field(default_factory=list)
     release: Release = DEFAULT_RELEASE
+    simulated_pressure: dict[str, list[str]] = field(default_factory=dict)
     _derived: dict[object, Any] = field(default_factory=dict, init=False)
 
     def derived(self, make: Callable[["Snapshot"], T]) -> T:
@@ -84,6 +86,11 @@ class Snapshot:
 
     def __repr__(self) -> str:
         return f"<Snapshot {self.source}: {len(self.all('nodes')):,} nodes, {len(self.all('pods')):,} Pods>"
+
+    @property
+    def has_dumped_nodes(self) -> bool:
+        """Whether this is a dump, or a cluster that was started from one and then saved."""
+        return not self.revision or self.kinds is not None or bool(self.held)
 
     @property
     def arguments(self) -> Object:

@@ -7,7 +7,8 @@ must be able to read every earlier format. The header of format 1 has these fiel
 - ``kinds``: those that were listed, including those without objects; null means all.
 - ``warnings``: to be repeated when the file is loaded.
 - Of a saved cluster: the ``count`` of its objects, and the attributes of ``Snapshot`` under their own names, such as ``now_ns``,
-  ``revision``, ``options``, ``down_nodes`` and ``held``. Older files lack ``external_admission`` and ``release``.
+  ``revision``, ``options``, ``down_nodes`` and ``held``. Older files lack ``external_admission`` and ``release``, and
+  ``simulated_pressure`` is left out if it is empty.
 """
 
 import gzip
@@ -42,6 +43,8 @@ def write_cluster(path: str | Path, snapshot: Snapshot) -> None:
     header |= {name: sorted(getattr(snapshot, name)) for name in SET_FIELDS}
     header["release"] = {name: value for name, value in asdict(snapshot.release).items() if name != "given"}  # format 1 has no such field
     header["external_admission"] = snapshot.external_admission
+    if snapshot.simulated_pressure:
+        header["simulated_pressure"] = snapshot.simulated_pressure
     write_list(path, objects, header)
 
 
@@ -94,6 +97,7 @@ def _read_cluster(snapshot: Snapshot, header: Object) -> None:
     for name in SET_FIELDS:
         setattr(snapshot, name, set(header[name]))
     snapshot.external_admission = header.get("external_admission", [])  # earlier releases did not write it
+    snapshot.simulated_pressure = header.get("simulated_pressure", {})
     if release := header.get("release"):  # up to 0.6.0, every cluster had the default one
         without_gates = Release(**release | {"gates": ()})
         snapshot.release = without_gates.with_gates(dict(release["gates"]))  # JSON has turned their tuples into lists

@@ -11,6 +11,8 @@ For example, a Deployment is scaled to five replicas while a node fails. In the 
 6. As many Pods run as fit, and the others wait with their cause.
 7. Failed nodes are tainted for eviction, unless so much of their zone has failed that the network is the likelier cause.
 8. The Pods of a lost node are evicted when their toleration ends, and not later.
+9. A restart changes nothing. In a converged cluster, neither a restart of the kubelets nor ``save`` and ``load`` changes a Node or a Pod.
+   Whenever they happen, and whichever of a kubelet's writes fail, each Node's status ends as its Pods and its disk demand.
 
 Each class below is a Hypothesis state *machine*, whose rules are the steps of one theme. Its base class adds faults and the passing of
 time, and checks each write. At the end of an example, ``teardown`` heals the faults, waits for convergence, and calls ``check_converged``.
@@ -18,6 +20,7 @@ time, and checks each write. At the end of an example, ``teardown`` heals the fa
 """
 
 from contextlib import suppress
+from functools import partial
 from random import Random
 
 import pytest
@@ -43,7 +46,8 @@ from tests.property.controllers.lifecycle import assert_kept, check_lifecycle, c
 from tests.property.controllers.obstacles import NODE_CHANGES, OBSTACLES
 from tests.property.controllers.strict import StrictMachine
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint
-from tests.property.seeded import for_seeds
+from tests.property.kubelet import node_histories
+from tests.property.seeded import check_steps, drawing, for_seeds
 
 NODE_COUNT = StrictMachine.nodes
 EXAMPLES = settings().max_examples  # ``make soak`` has ten times as many
@@ -186,7 +190,7 @@ def test_the_cluster_converges_when_the_last_change_meets_an_obstacle(change, ob
     assert_kept(cluster)  # the rules for a converged cluster
 
 
-# -- invariants 4 to 8, one test for each
+# -- invariants 4 to 9, one test for each
 
 
 @settings(SETTINGS, max_examples=8)
@@ -288,6 +292,14 @@ def test_the_pods_of_a_lost_node_are_evicted_on_time(kind, toleration_seconds, s
 
     cluster.heal(fault)
     assert_desired_and_idle(cluster.run_until_converged())
+
+
+@for_seeds(count=10)
+def test_the_status_of_a_node_is_stored_after_any_failed_write_restart_or_load(seed):
+    draw = drawing(seed)
+    options = draw(node_histories.OPTIONS)
+    steps = draw([node_histories.STEP] * node_histories.STEP_COUNT)
+    check_steps(partial(node_histories.check_node_history, options), steps)
 
 
 def checked_cluster(seed, nodes=NODE_COUNT):

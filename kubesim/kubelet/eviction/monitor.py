@@ -8,6 +8,8 @@ or images fill a large part of the disk.
 Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
 """
 
+from collections.abc import Collection
+
 from kubesim.api import quantity
 from kubesim.api.curve import NEVER_NS, Curve, first_at_least
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
@@ -16,7 +18,7 @@ from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction import images as image_gc
 from kubesim.kubelet.eviction import ranking, thresholds
 from kubesim.kubelet.eviction.limits import exceeded_limit_message, has_limits, oom_score_adjust, request_of
-from kubesim.kubelet.eviction.pressure import PRESSURE_MESSAGES, condition_of
+from kubesim.kubelet.eviction.pressure import PRESSURE_MESSAGES
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observation, Threshold
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, TrackedContainer
@@ -71,6 +73,14 @@ class NodeMonitor:
         if worker is self._evicted:
             polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)  # rounded up
             self._check_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
+
+    def resume(self, conditions: Collection[str]) -> None:
+        """Take over the conditions that a former kubelet has set. The first check ends those whose thresholds are no longer met."""
+        self.conditions = tuple(name for name in PRESSURE_MESSAGES if name in conditions)
+        self.ever_true_conditions.update(conditions)
+        expired_ns = self.kernel.now_ns - self.config.eviction_transition_ns
+        self._last_observed_ns = dict.fromkeys(self.conditions, expired_ns)
+        self.reschedule()
 
     def skip_transition(self) -> None:
         """Clear each condition whose thresholds are no longer met, without waiting for the transition period."""
@@ -205,7 +215,7 @@ class NodeMonitor:
                 when_true, when_false = PRESSURE_MESSAGES[name]  # each ends with the reason of the Event to record
                 _, _, event = when_true if name in active else when_false
                 self.agent.recorder.event(self.agent.node, "Normal", event, f"Node {self.agent.name} status is now: {event}")
-            self.agent.write_conditions({name: condition_of(name, name in active, now_ns) for name in changed})
+            self.agent.conditions_changed(changed)
 
     def _reclaim(self, observations: dict[str, Observation], now_ns: int) -> Worker | None:
         """Under disk pressure, remove unused images first. If a threshold is still met, evict the top-ranked Pod and return it."""

@@ -36,7 +36,7 @@ class CsiPlugin:
         self._factory = factory
         self._agents = agents
         self._expander = VolumeExpander(kernel, factory, agents)
-        self._in_use = VolumesInUse(factory, agents)  # which Pods use each volume, for the Nodes' ``status.volumesInUse``
+        self._in_use = VolumesInUse(agents)  # which Pods use each volume, for the Nodes' ``status.volumesInUse``
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, object key) -> what to call on a change
         self._staged: dict[str, int] = {}  # the name of a volume's attachment to a node -> when staging is complete
         self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when publishing is complete
@@ -65,9 +65,13 @@ class CsiPlugin:
         resolved = self._resolve_volume(pod, volume, done=lambda: None)  # there is no mount to retry
         uid = pod["metadata"]["uid"]
         if isinstance(resolved, CsiVolume):
-            self._in_use.add_user(node_name, unique_name(resolved), uid, is_reported=True)  # the Node's status lists the volume already
+            self._in_use.add_user(node_name, unique_name(resolved), uid, is_adopted=True)
             self._staged[attachment_name(resolved, node_name)] = self._published[uid, volume["name"]] = self._kernel.now_ns
             self._expander.add_mount(pod, volume, node_name)
+
+    def volumes_in_use(self, node_name: str) -> list[str]:
+        """The unique names of the volumes that a node's Pods use, sorted."""
+        return self._in_use.of(node_name)
 
     def _resolve_volume(self, pod: Object, volume: Object, done: Callable[[], None]) -> CsiVolume | str | None:
         """Return the CSI volume behind a Pod's volume, None if it needs no driver, or a message that says what is missing."""

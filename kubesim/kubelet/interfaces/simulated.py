@@ -15,7 +15,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.images import UnusedImage
 from kubesim.kubelet.facts import ParsedContainerSpec
-from kubesim.kubelet.image_names import repository_of
+from kubesim.kubelet.image_names import digest_of, repository_of
 from kubesim.kubelet.interfaces.cni import CniPlugin
 from kubesim.kubelet.interfaces.cri import ImageRecord, PullOutcome, SandboxOutcome, StartOutcome, StopOutcome
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
@@ -63,9 +63,7 @@ class SimulatedImages:
         """Return the image's name as containerd resolves it: ``repository@sha256:...``. The result is cached."""
         ref = self._refs.get(image)
         if ref is None:
-            repository = repository_of(image)
-            digest = image.partition("@sha256:")[2] or blake2b(image.encode(), digest_size=32).hexdigest()
-            ref = self._refs[image] = f"{repository}@sha256:{digest}"
+            ref = self._refs[image] = f"{repository_of(image)}@sha256:{digest_of(image)}"
         return ref
 
     def pull_image(self, image: str, now_ns: int, error: str = "") -> PullOutcome:
@@ -118,6 +116,10 @@ class SimulatedImages:
     def image_count(self) -> int:
         """The number of images, including those being pulled."""
         return len(self._records)
+
+    def is_pulling(self, now_ns: int) -> bool:
+        """Whether a new image is still on its way."""
+        return self._busy_until_ns > now_ns and max(self._ready_ns.values(), default=0) > now_ns
 
     def list_images(self, now_ns: int) -> Sequence[ImageRecord]:
         """The pulled images, largest first and then by name."""

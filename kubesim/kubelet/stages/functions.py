@@ -9,7 +9,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from kubesim.kubelet.registration import CONDITIONS
+from kubesim.kubelet.node_conditions import CONDITIONS
 from kubesim.version import VERSION
 
 NODE_PORT = 10250

@@ -8,6 +8,7 @@ from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.state import VOLATILE_FIELDS, State
 from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.invariants import broken
+from tests.property.controllers.restarts import assert_restarted_kubelets_change_nothing
 from tests.resync import resync_cluster
 
 COMPARED = {
@@ -25,11 +26,12 @@ def assert_desired_and_idle(cluster: Cluster) -> None:
 
 
 def assert_idle(cluster: Cluster) -> None:
-    """Neither an hour nor a resync of the controllers leads to a write."""
+    """Neither an hour nor a restart of the controllers or the kubelets changes anything."""
     before = cluster.metrics.write_count
     cluster.run_for("1h")
     assert cluster.metrics.write_count == before, [str(entry) for entry in cluster.timeline()[-5:]]
     resync_cluster(cluster)
+    assert_restarted_kubelets_change_nothing(cluster)
 
 
 def resume_stalled_rollouts(cluster: Cluster) -> None:

@@ -12,6 +12,7 @@ from kubesim.testing.generate.steps import NAMESPACE, Step, perform
 from kubesim.testing.invariants.final_checks import violations
 from tests import tally
 from tests.property.controllers.other_clients import ContestedLink, TimingOutLink, allow, create_child_after_its_owner, refuse
+from tests.property.controllers.restarts import assert_loading_changes_nothing, assert_restarted_kubelets_change_nothing, store_as_json
 from tests.property.controllers.strict import StrictMachine
 from tests.property.faults.test_masters_faults import Reader
 from tests.property.seeded import note_draw
@@ -19,6 +20,9 @@ from tests.resync import resync_cluster
 
 MANAGER = "kube-controller-manager"
 GRACEFUL = KubeletConfig(shutdown_grace_ns=30 * SECOND)  # a shutdown then ends Pods that are not deleted
+# One lifecycle in so many gets each of these costly checks. ``make seeds`` varies which.
+JSON_STORAGE_PERIOD = 59
+RESTART_PERIOD = 29
 VARIANTS = (
     {},
     {"shuffle_ties": True},
@@ -123,8 +127,11 @@ def check_lifecycle(steps):
     seed = crc32(repr(steps[1]).encode())
     machine = StrictMachine()
     machine._kubesim_timeouts = ["2h"]  # nothing that is drawn takes longer, so more time would only hide a late timer
-    machine.cluster_options = {"seed": seed, "record": False, "kubelet": GRACEFUL, **VARIANTS[seed % len(VARIANTS)]}
+    is_json = seed % JSON_STORAGE_PERIOD == 0
+    machine.cluster_options = {"seed": seed, "record": False, "kubelet": GRACEFUL, "debug": is_json, **VARIANTS[seed % len(VARIANTS)]}
     cluster = machine.cluster
+    if is_json:
+        store_as_json(cluster)
     expose_to_api_faults(cluster)
     checks = machine.checks
     writes = 0
@@ -146,3 +153,6 @@ def check_lifecycle(steps):
     if cluster.run_for("15m").converged:  # timers in the background, such as a Job's expiry
         cluster.parts.new_controllers = None
         resync_cluster(cluster)
+        if seed % RESTART_PERIOD == 0:
+            assert_loading_changes_nothing(cluster)
+            assert_restarted_kubelets_change_nothing(cluster)

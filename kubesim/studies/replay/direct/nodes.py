@@ -20,7 +20,8 @@ from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE
 from kubesim.kernel.time import format_duration, format_micro_time, format_time
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
-from kubesim.kubelet.registration import complete_node, with_ready_conditions
+from kubesim.kubelet.node_conditions import with_ready_conditions
+from kubesim.kubelet.registration import complete_node
 from kubesim.studies.replay.direct.controllers import DirectControllers
 from kubesim.studies.replay.direct.node_api import NodeApi
 from kubesim.types import Object

@@ -1,0 +1,292 @@
+"""The desired status of a kubelet's Node, and the writes that store it.
+
+The desired status is the stored one, with what the kubelet knows better: its four conditions, its images and its volumes in use. All else,
+such as capacities and the conditions of other components, stays as clients have written it.
+
+While its writes succeed, a kubelet writes only the part that has changed. After a failed write, a reconnect, a reboot or a load, it does
+not track which part is missing. It compares the whole status, once in each status period, until that is stored.
+
+Upstream: pkg/kubelet/kubelet_node_status.go, which compares the whole status in every period.
+"""
+
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kubesim.api.conditions import conditions_of, is_true
+from kubesim.api.errors import ApiError
+from kubesim.api.memo import IdentityMemo
+from kubesim.api.meta import without_keys
+from kubesim.api.patch.merge import apply_merge_patch
+from kubesim.apiserver.requests import Request, patch
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
+from kubesim.kernel.time import MINUTE
+from kubesim.kubelet.node_conditions import (
+    has_conditions,
+    has_conditions_of_a_client,
+    has_unknown_readiness,
+    own_conditions,
+    with_conditions,
+)
+from kubesim.kubelet.registration import allocatable_changes, lacks_kubelet_status, reported_images, with_stored_volumes
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.kubelet.node_agent import NodeAgent
+
+CONFLICT_RETRIES_MAX = 5  # how often a write of the Node or its status is repeated at once after a conflict
+# Nothing waits for the list of images. If only that is still refused after this time, the cluster counts as idle while the retries go on.
+IMAGES_AWAITED_NS = 5 * MINUTE
+IDENTITY_FIELDS = ("addresses", "daemonEndpoints", "nodeInfo")
+NO_FIELDS: Object = {}  # this and the next are shared, so never modified
+NO_IMAGES: list[Object] = []
+
+# Cached by the identity of the argument. This pays off because nodes that register together share their conditions.
+_has_unknown_readiness_cached: IdentityMemo[bool] = IdentityMemo(has_unknown_readiness)
+
+
+class NodeStatus:
+    """Keeps the status of one Node up to date. ``agent`` is its kubelet, and ``agent.node`` the latest known version of the Node.
+
+    Attributes:
+        first: The status with which the kubelet has started.
+        is_first_stored: Whether the Node has had that status. From then on, a client may change its capacity or its addresses.
+        is_shutting_down: Whether a graceful shutdown is under way, in which the node is not ready.
+    """
+
+    __slots__ = (
+        "_agent", "_failing_since_ns", "_followed", "_images", "_must_compare", "_observed", "_report_ns", "_timer", "first",
+        "is_first_stored", "is_shutting_down",
+    )  # fmt: skip
+
+    def __init__(self, agent: NodeAgent, first: Object) -> None:
+        self._agent = agent
+        self.first = first
+        self.is_first_stored = False
+        self.is_shutting_down = False
+        # ``images`` and ``volumesInUse``, as a merge patch. Until one of them changes, its stored value stands, such as that of a dump.
+        self._observed = NO_FIELDS
+        self._images: Sequence[Object] = NO_IMAGES  # those of the last report
+        self._followed: Object | None = None  # after a failed write of ``allocatable``: the last status in which it followed the capacity
+        self._must_compare = False  # whether the next report compares the whole status
+        self._failing_since_ns: int | None = None  # None if the last write has succeeded
+        self._report_ns: int | None = None  # when the next report is due
+        self._timer = 0
+
+    # The desired status
+
+    def desired(self, status: Object) -> Object:
+        """Return ``status`` with all that the kubelet knows better. The result equals ``status`` if that is up to date."""
+        conditions = self._own_conditions()
+        if not has_conditions(status, conditions):
+            status = with_conditions(status, conditions)
+        if self._followed is not None and (amounts := allocatable_changes(self._followed, status)):
+            status = apply_merge_patch(status, {"allocatable": amounts})
+        return apply_merge_patch(status, self._observed) if self._observed else status
+
+    def renewed(self) -> Object:
+        """The desired status with a new heartbeat, from which the node lifecycle controller learns that the kubelet is back."""
+        return self.desired(with_conditions(self._known(), self._own_conditions()))
+
+    def _own_conditions(self) -> list[Object]:
+        agent = self._agent
+        pressure = () if agent.monitor is None else agent.monitor.conditions
+        return own_conditions(pressure, self.is_shutting_down, agent.kernel.now_ns)
+
+    def _known(self) -> Object:
+        """The status on which the next write builds. An outage may have kept the first one from the stored Node."""
+        node = self._agent.node
+        status: Object = node["status"]
+        if lacks_kubelet_status(node):
+            return {**status, **self.first}
+        if self.is_first_stored:
+            return status
+        return {**self.first, **status, **{name: self.first[name] for name in IDENTITY_FIELDS}}
+
+    def _whole(self) -> Object:
+        return self.desired(self._known())
+
+    def _differs_beside(self, *ignored_fields: str) -> bool:
+        """Whether the stored status, as far as it is known, differs from the desired one."""
+        return without_keys(self._whole(), *ignored_fields) != without_keys(self._agent.node["status"], *ignored_fields)
+
+    def _is_contradicted(self) -> bool:
+        """Whether the stored Node has Ready=Unknown, or is wrong about a kind of pressure that this kubelet has had."""
+        node, monitor = self._agent.node, self._agent.monitor
+        if _has_unknown_readiness_cached(conditions_of(node)):
+            return True
+        if monitor is None:
+            return False
+        return any(is_true(node, name) != (name in monitor.conditions) for name in monitor.ever_true_conditions)
+
+    # Changes
+
+    def register(self, status: Object) -> None:
+        """Replace the whole stored status with that of a registration."""
+
+        def registered() -> Object:
+            result = with_stored_volumes(status, self._agent.node["status"])
+            return self.desired(result) if self._agent.alive else result  # a node may be given as down
+
+        self._update(registered, self._on_whole_stored)
+
+    def resume(self, volumes_in_use: list[str] | None) -> None:
+        """Take over from a kubelet whose last writes may be missing. ``volumes_in_use`` is None if they are not known."""
+        if volumes_in_use is not None:
+            self._observed = {**self._observed, "volumesInUse": volumes_in_use or None}
+        # The former kubelet would have left a condition that a client has overwritten, for example to test its own controller.
+        ignored = ("conditions",) if has_conditions_of_a_client(self._agent.node["status"]) else ()
+        if self._agent.is_online and self._differs_beside(*ignored):
+            self._must_compare = True
+            self._schedule_report(self._agent.kernel.now_ns)
+
+    def conditions_changed(self, types: Sequence[str]) -> None:
+        """Write the conditions of these types now."""
+
+        def changed() -> Object:
+            status = self._known()
+            new = {each["type"]: each for each in self._own_conditions() if each["type"] in types}
+            return {**status, "conditions": [new.get(each["type"], each) for each in status["conditions"]]}
+
+        if self._agent.is_online:
+            self._update(changed)
+
+    def volumes_changed(self, names: list[str]) -> None:
+        """Write ``volumesInUse`` now."""
+        fields = {"volumesInUse": names or None}
+        self._observed = {**self._observed, **fields}
+        if self._agent.is_online:
+            self._agent.link.send(self._patch(fields).trusted(), self._on_patched)
+
+    def images_changed(self, done_ns: int) -> None:
+        """Write the images in the first report after ``done_ns``, unless a report is due already."""
+        if self._report_ns is None and self._agent.kubelets.config.report_images:
+            self._schedule_report(done_ns)
+
+    def stored_changed(self, old: Object, new: Object) -> None:
+        """React to a new version of the stored status."""
+        agent = self._agent
+        if (amounts := allocatable_changes(old, new)) and agent.is_online:
+            agent.link.send(self._patch({"allocatable": amounts}), partial(self._on_allocatable_patched, old))
+        images = new.get("images", self._images)
+        if images != self._images and images != old.get("images") and any(each not in self._images for each in images):
+            self._observed = without_keys(self._observed, "images")  # a client's list stands until the kubelet's own changes
+        if self._is_contradicted():
+            self._schedule_report(agent.kernel.now_ns)
+
+    # Reports
+
+    def _schedule_report(self, after_ns: int, priority: int = PRIORITY_NORMAL) -> None:
+        """Schedule the first report after ``after_ns``. Reports are whole status periods apart, from registration on."""
+        agent = self._agent
+        period_ns = max(agent.kubelets.config.node_status_period_ns, 1)
+        periods = (after_ns - agent.registered_ns) // period_ns + 1
+        due_ns = agent.registered_ns + periods * period_ns
+        if self._report_ns is not None:
+            if self._report_ns <= due_ns:
+                return
+            agent.kernel.cancel(self._timer)  # it waits for the end of a long pull
+        self._report_ns = due_ns
+        self._timer = agent.kernel.at(due_ns, self._report, priority=priority)
+
+    def _report(self) -> None:
+        """Write what is outdated. A kubelet that is away writes nothing, since it stores the whole status on its return."""
+        agent = self._agent
+        must_compare = self._must_compare
+        self._report_ns = None
+        self._must_compare = False
+        has_new_images = self._list_images()
+        if agent.is_online:
+            if must_compare:  # the informer may not have shown yet whether a write that has timed out took effect
+                self._read(self._compare)
+            elif self._is_contradicted() or lacks_kubelet_status(agent.node):
+                self._compare()
+            elif has_new_images:
+                self._update(lambda: {**self._known(), "images": self._images}, is_trusted=True)
+        if agent.images.is_pulling(agent.kernel.now_ns):
+            self.images_changed(agent.kernel.now_ns)
+
+    def _list_images(self) -> bool:
+        """Bring the desired list of images up to date, and return whether it has changed."""
+        agent = self._agent
+        config = agent.kubelets.config
+        if not config.report_images:
+            return False
+        images = reported_images(agent.images, agent.kernel.now_ns, config.node_status_images_max)
+        if images == self._images:
+            return False
+        self._images = images
+        self._observed = {**self._observed, "images": images}
+        return True
+
+    def _compare(self) -> None:
+        if self._differs_beside():
+            self._update(self._whole, self._on_whole_stored)
+        else:
+            self._on_whole_stored()
+
+    def _on_whole_stored(self) -> None:
+        self.is_first_stored = True
+        self._failing_since_ns = None
+        if not self._must_compare:  # otherwise another write has failed meanwhile
+            self._followed = None
+
+    def _on_failed(self, error: ApiError) -> None:
+        if error.reason == "NotFound":  # the Node was deleted
+            return
+        now_ns = self._agent.kernel.now_ns
+        if self._failing_since_ns is None:
+            self._failing_since_ns = now_ns
+        self._must_compare = True
+        is_awaited = now_ns - self._failing_since_ns < IMAGES_AWAITED_NS or self._differs_beside("images")
+        self._schedule_report(now_ns, PRIORITY_NORMAL if is_awaited else PRIORITY_BACKGROUND)
+
+    # Requests
+
+    def _update(
+        self, status: Callable[[], Object], done: Callable[[], None] | None = None, is_trusted: bool = False, attempt: int = 0
+    ) -> None:
+        """Store ``status()``, and then call ``done``. After a conflict, read the Node again, and store what ``status()`` makes of it."""
+        agent = self._agent
+
+        def on_written(outcome: Object | ApiError) -> None:
+            if not isinstance(outcome, ApiError):
+                agent.observe_node(outcome)
+                if done is not None:
+                    done()
+            elif outcome.reason == "Conflict" and attempt < CONFLICT_RETRIES_MAX:
+                self._read(partial(self._update, status, done, attempt=attempt + 1))
+            else:
+                self._on_failed(outcome)
+
+        request = Request("update", "nodes", "", agent.name, {**agent.node, "status": status()}, "status", user=agent.user)
+        agent.link.send(request.trusted() if is_trusted else request, on_written)
+
+    def _read(self, then: Callable[[], None]) -> None:
+        agent = self._agent
+
+        def on_read(outcome: Object | ApiError) -> None:
+            if isinstance(outcome, ApiError):
+                self._on_failed(outcome)
+            elif agent.is_online == was_online:  # otherwise it has gone away, or has come back and registers
+                agent.observe_node(outcome)
+                then()
+
+        was_online = agent.is_online
+        agent.link.send(Request("get", "nodes", "", agent.name, user=agent.user), on_read)
+
+    def _patch(self, fields: Object) -> Request:
+        request = patch("nodes", "", self._agent.name, {"status": fields}, patch_type="merge", subresource="status")
+        request.user = self._agent.user
+        return request
+
+    def _on_patched(self, outcome: Object | ApiError) -> None:
+        if isinstance(outcome, ApiError):
+            self._on_failed(outcome)
+
+    def _on_allocatable_patched(self, old: Object, outcome: Object | ApiError) -> None:
+        if isinstance(outcome, ApiError):
+            self._followed = self._followed or old
+            self._on_failed(outcome)
