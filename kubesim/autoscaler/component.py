@@ -18,9 +18,9 @@ from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request, create, delete, get, patch
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.ca.autoscaler import ClusterAutoscaler
-from kubesim.autoscaler.environment import with_taints
 from kubesim.autoscaler.karpenter.autoscaler import Karpenter
 from kubesim.autoscaler.karpenter.node_pools import NODE_POOLS
+from kubesim.autoscaler.node_updates import NodeUpdate, NodeUpdates
 from kubesim.autoscaler.options import read_priorities
 from kubesim.autoscaler.records import Node, Pod
 from kubesim.autoscaler.settings import AutoscalerSettings
@@ -30,7 +30,7 @@ from kubesim.client.events import EventRecorder
 from kubesim.client.informer import Informer, InformerFactory, reads_fields
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.state import UNSCHEDULABLE_TAINT, is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
@@ -70,6 +70,7 @@ class ApiEnvironment:
     def __init__(self, link: Link, kubelets: Kubelets, component: str) -> None:
         self.kernel, self._link, self._kubelets = kubelets.kernel, link, kubelets
         self._recorder = EventRecorder(link, component)
+        self._node_updates = NodeUpdates(link, kubelets)
         self._status_config_map = {
             "kind": "ConfigMap",
             "apiVersion": "v1",
@@ -78,7 +79,7 @@ class ApiEnvironment:
 
     def register_node(self, node: Object, template: NodeTemplate) -> None:
         """Start a kubelet, and publish the node's CSINode and devices."""
-        self._kubelets.add_node(node)
+        self._kubelets.add_node(node, waits_for_admission=True)
         for pod in template.static_pods:
             self._kubelets.add_static_pod(name_of(node), pod)
         if template.companion_objects(node):
@@ -93,23 +94,8 @@ class ApiEnvironment:
             self._link.send(create(resource, namespace_of(obj), obj))
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
-        """Get the node and patch its taints and cordon. Retry after a conflict."""
-
-        def on_read(stored: Any) -> None:
-            if not isinstance(stored, ApiError):
-                unschedulable_key = UNSCHEDULABLE_TAINT[0]
-                removed_keys = [*remove, unschedulable_key] if cordoned is False else remove
-                spec: Object = {"taints": with_taints(stored["spec"], add, removed_keys) or None}  # in a patch, None removes the field
-                if cordoned is not None:
-                    spec["unschedulable"] = cordoned or None
-                body = {"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "spec": spec}
-                self._link.send(patch("nodes", "", node.name, body), on_patched)
-
-        def on_patched(outcome: Any) -> None:
-            if isinstance(outcome, ApiError) and outcome.code == 409:
-                self.update_node(node, add, remove, cordoned)
-
-        self._link.send(get("nodes", "", node.name), on_read)
+        """Patch the node's taints and cordon."""
+        self._node_updates.send(node.name, NodeUpdate(add, remove, cordoned))
 
     def delete_node(self, node: Node) -> None:
         """Stop the kubelet, and delete the Node and its Pods."""
