@@ -1,5 +1,7 @@
 """An obstacle that holds one object back passes, and exempts no other object."""
 
+from functools import partial
+
 import pytest
 
 from kubesim import Cluster, NotConverged
@@ -57,7 +59,22 @@ def unschedulable_pod(cluster):
     cluster.apply(builders.deployment("held", 1, cpu="1000"))
 
 
-OBSTACLES = [harmless_webhook, refused_volume, full_quota, denying_policy, kept_claim, taken_name, gated_pod, unschedulable_pod]
+def deleted_namespace_with_a_job(cluster, **spec):
+    work = job("work", completions=3, parallelism=2, completionMode="Indexed", **spec)
+    work["spec"]["template"]["metadata"]["annotations"] = {"kubesim.dev/run-for": "10m"}
+    cluster.apply(NAMESPACE, [with_metadata(each, namespace="other") for each in (work, builders.deployment("held", 1))])
+    cluster.run_for("20s").delete("Namespace", "other")
+
+
+def pod_kept_for_its_index(cluster):
+    deleted_namespace_with_a_job(cluster, backoffLimitPerIndex=1)
+    assert cluster.run_for("5m").list("Pod", "other")
+
+
+OBSTACLES = [
+    harmless_webhook, refused_volume, full_quota, denying_policy, kept_claim, taken_name, gated_pod, unschedulable_pod,
+    pod_kept_for_its_index,
+]  # fmt: skip
 
 
 def run_beside(obstacle, control_planes=1, **pod):
@@ -125,6 +142,18 @@ def test_a_namespace_may_wait_for_another_controller_that_is_refused():
         cluster.run_for("1m").delete("Namespace", "other")
 
     run_beside(kept_job_pod)
+
+
+@pytest.mark.parametrize("spec", [{}, {"backoffLimitPerIndex": 0}], ids=["no limit for each index", "a failed index"])
+def test_a_job_may_not_keep_a_pod_that_will_have_no_successor(monkeypatch, spec):
+    plant(
+        monkeypatch,
+        "job.accounting:Accounting.may_remove_finalizer",
+        'if self.job["metadata"]',
+        'return False\n    if self.job["metadata"]',
+    )
+    with pytest.raises(NotConverged, match="namespace-controller retries other"):
+        run_beside(partial(deleted_namespace_with_a_job, **spec))
 
 
 def test_a_refused_binding_passes():

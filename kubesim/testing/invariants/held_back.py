@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterator
 from kubesim.api import meta
 from kubesim.testing.invariants.admission import may_mutate
 from kubesim.testing.invariants.final_checks import cluster_of
-from kubesim.testing.invariants.state import DEPLOYMENTS, REPLICA_SETS, Lister, controller_uid, listed_or_empty
+from kubesim.testing.invariants.job_terms import has_failed, index_of, indexes, is_decided, is_managed, is_tracked
+from kubesim.testing.invariants.state import DEPLOYMENTS, JOBS, REPLICA_SETS, Lister, controller_uid, listed_or_empty
 from kubesim.testing.invariants.terms import condition, has, is_active
 from kubesim.types import Object
 
@@ -53,6 +54,21 @@ def awaits_finalizer(obj: Object) -> bool:
     return meta.is_terminating(obj) and not BUILT_IN_FINALIZERS.issuperset(meta.finalizers_of(obj))
 
 
+def awaits_replacement(objects: Lister, pod: Object) -> bool:
+    """Whether a Job with ``backoffLimitPerIndex`` keeps a failed Pod for its successor, which inherits the index's count of failures.
+
+    A deleted namespace allows no successor, and deletes the Job only after the Pod. So it stays for ever, in Kubernetes too
+    (canRemoveFinalizer in job_controller.go).
+    """
+    if not is_tracked(pod):
+        return False
+    job = next((each for each in listed_or_empty(objects, JOBS) if meta.uid_of(each) == controller_uid(pod)), None)
+    if job is None or job["spec"].get("backoffLimitPerIndex") is None or not is_managed(job) or is_decided(job):
+        return False
+    ended_indexes = indexes(job, "completedIndexes") | indexes(job, "failedIndexes")
+    return has_failed(job, pod) and index_of(pod) not in ended_indexes
+
+
 def without_held_back(objects: Lister, exempts_unschedulable: bool) -> Lister:
     """Return a lister without the workloads that cannot become available. A Deployment and its ReplicaSets are left out together."""
     workloads = [*objects(DEPLOYMENTS), *objects(REPLICA_SETS)]
@@ -71,7 +87,8 @@ def without_held_back(objects: Lister, exempts_unschedulable: bool) -> Lister:
 def _stuck_namespaces(objects: Lister) -> set[str]:
     """Return the deleted namespaces in which a finalizer keeps a Pod. Pods go first, so the workloads stay, and may create none."""
     deleted = {meta.name_of(each) for each in listed_or_empty(objects, "namespaces") if meta.is_terminating(each)}
-    return deleted & {meta.namespace_of(pod) for pod in objects("pods") if awaits_finalizer(pod)}
+    pods = [pod for pod in objects("pods") if meta.namespace_of(pod) in deleted]
+    return {meta.namespace_of(pod) for pod in pods if awaits_finalizer(pod) or awaits_replacement(objects, pod)}
 
 
 def _is_refused(objects: Lister, workload: Object) -> bool:

@@ -3,8 +3,9 @@
 A ReplicaSet whose Pods a quota refuses retries for ever, and is correct. A retry without such a known cause points to a bug.
 
 ``watch_retries`` is called when a cluster has failed to converge. The known causes are a refusal or a mutation by admission, a name
-that another object has taken, a finalizer that keeps an object, and a StatefulSet's Pod that lacks a claim. Each controller is run by a
-*worker*, which has its work ``queue``, and in ``loop.failures`` the failed requests of each key.
+that another object has taken, a finalizer that keeps an object, a Job that keeps a failed Pod in a deleted namespace, and a StatefulSet's
+Pod that lacks a claim. Each controller is run by a *worker*, which has its work ``queue``, and in ``loop.failures`` the failed requests of
+each key.
 """
 
 from collections.abc import Iterator
@@ -16,7 +17,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
 from kubesim.observe.listener import WriteListener
 from kubesim.testing.invariants.admission import may_mutate
-from kubesim.testing.invariants.held_back import awaits_finalizer, is_binding_refused, is_refusal, is_status_refused
+from kubesim.testing.invariants.held_back import awaits_finalizer, awaits_replacement, is_binding_refused, is_refusal, is_status_refused
 from kubesim.testing.invariants.state import CLAIMS, STATEFUL_SETS, controller_uid
 
 LONGER_THAN_A_BACK_OFF = "20m"  # the back-off of a work queue grows to at most 1,000 s
@@ -144,7 +145,8 @@ def _awaits_deletion(cluster: Cluster, item: _Item) -> bool:
     namespace, _, name = item.key.partition("/")
     if item.controller == "namespace-controller":
         objects = (obj for resource in server.registry.by_name for obj in server.peek_all(resource, namespace))
-        return any(awaits_finalizer(obj) for obj in objects if meta.namespace_of(obj) == namespace)
+        has_held_object = any(awaits_finalizer(obj) for obj in objects if meta.namespace_of(obj) == namespace)
+        return has_held_object or any(awaits_replacement(cluster.objects, pod) for pod in server.peek_all("pods", namespace))
     if item.controller == "statefulset-controller" and (stateful_set := server.peek(STATEFUL_SETS, namespace, name)):
         # The claim "data-web-0" comes from the template "data" of the StatefulSet "web".
         prefixes = {f"{meta.name_of(each)}-{name}" for each in stateful_set["spec"].get("volumeClaimTemplates") or ()}
