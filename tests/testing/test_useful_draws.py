@@ -204,3 +204,32 @@ def test_custom_objects_stay_close_to_their_example():
 def test_an_invalid_example_is_named():
     with pytest.warns(UserWarning, match="1 of the examples are no valid Site"):
         strategies.custom_objects(DEFINITION, examples=kit.site(replicas=3))
+
+
+def variants_of(name):
+    """Return a strategy for each choice of options. Pods of one given name may differ in any field, so they keep their own names."""
+    make = getattr(strategies, name)
+    namings = [{}] if name == "pods" else [{}, {"names": st.just("a")}]
+    options = [{}] if name == "nodes" else [{}, {"constraints": True}]
+    return [make(**naming, **each) for naming in namings for each in options]
+
+
+def test_the_draws_of_any_two_strategies_can_be_applied_in_either_order():
+    """An example draws once from every strategy, in any order, and so has every pair."""
+    variants = [each for name in (*WORKLOADS, "applications", "pods", "nodes") for each in variants_of(name)]
+    for drawn in draws(st.permutations(variants).flatmap(lambda order: st.tuples(*order)), 15):
+        for objects in (drawn, reversed(drawn)):
+            cluster = Cluster(nodes=0)
+            for each in objects:
+                assert cluster.apply(each)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_an_application_and_a_stateful_set_of_its_name_agree_in_their_claims(order):
+    applications = strategies.applications(st.just("a"), namespaces=st.just("default")).map(lambda objects: objects[0])
+    pairs = [each[::order] for each in draws(st.tuples(*[applications, strategies.stateful_sets(st.just("a"))][::order]), 30)]
+    for application, stateful_set in pairs:
+        is_stateful = application["kind"] == "StatefulSet"
+        assert ("volumeClaimTemplates" in application["spec"]) == is_stateful
+        assert ("volumeClaimTemplates" in stateful_set["spec"]) == is_stateful
+    assert any(application["kind"] == "StatefulSet" for application, _ in pairs) == (order == 1)

@@ -4,12 +4,26 @@ from hypothesis import strategies as st
 
 from kubesim.api import meta
 from kubesim.testing import builders
-from kubesim.testing.generate.objects import NAMES, SOMETIMES, Names, Objects, add_gpu, add_mount, daemon_sets, deployments, stateful_sets
+from kubesim.testing.generate.objects import (
+    NAMES,
+    REPLICAS,
+    SOMETIMES,
+    Names,
+    Objects,
+    add_gpu,
+    daemon_sets,
+    deployments,
+    stateful_sets_with,
+)
 from kubesim.types import Object
 
 NAMESPACES = st.sampled_from(("default", "team"))
 PRIORITIES = st.sampled_from((0, 1_000, -10))
 BUDGETS: Objects = st.sampled_from(({}, {"maxUnavailable": 1}, {"minAvailable": 1}, {"minAvailable": "100%"}))
+CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+WITH_CLAIMS: Objects = st.just(
+    {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}], "podManagementPolicy": "OrderedReady"}
+)
 
 
 @st.composite
@@ -20,9 +34,12 @@ def applications(draw: st.DrawFn, names: Names = NAMES, *, namespaces: Names = N
     any earlier one, which edits a workload of the same name. ``constraints`` is as in ``pods``.
     """
     namespace = draw(namespaces)
-    stateful = stateful_sets(names, constraints=constraints).map(_with_claims)
+    stateless = deployments(names, constraints=constraints)
+    stateful = stateful_sets_with(WITH_CLAIMS, names, REPLICAS, constraints, namespace)
     daemons = daemon_sets(names, constraints=constraints).map(_without_surge)
-    workload = draw(deployments(names, constraints=constraints) | stateful | daemons)
+    workload = draw(stateless | stateful | daemons)
+    if workload["kind"] == "StatefulSet" and "volumeClaimTemplates" not in workload["spec"]:
+        workload = draw(stateless)  # ``stateful_sets`` has drawn that name in this example, and claims cannot be added
     workload["metadata"]["namespace"] = namespace
     template = workload["spec"]["template"]
     app = meta.labels_of(template)["app"]
@@ -44,13 +61,3 @@ def _without_surge(daemon_set: Object) -> Object:
     if "rollingUpdate" in daemon_set["spec"].get("updateStrategy", ()):
         del daemon_set["spec"]["updateStrategy"]
     return daemon_set
-
-
-def _with_claims(stateful_set: Object) -> Object:
-    """Give a StatefulSet a claim for each Pod. Its policy cannot be edited, so all get the same."""
-    spec = stateful_set["spec"]
-    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim_spec}]
-    spec["podManagementPolicy"] = "OrderedReady"
-    add_mount(spec["template"]["spec"], "data")
-    return stateful_set

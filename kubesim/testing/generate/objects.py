@@ -6,6 +6,9 @@ A test applies many drawn objects to one cluster, so a repeated name is an edit.
 - ``WORDS`` is for Pods, Jobs and StatefulSets, of which the apiserver refuses many edits. Their names get a checksum of the immutable
   fields, as in "ab-1c291ca3", so two objects of one name never differ in those. In private functions, ``names=None`` asks for this.
 
+Other names stay as they are. The first StatefulSet or Job of such a name in an example then decides the immutable fields of the later
+ones, whichever strategies draw them.
+
 An *engine* is a ``SchedulingEngine``, which takes these objects without an apiserver, and so without defaults or admission.
 A draw has no field that a cluster derives from another field, unless ``for_engine`` asks for it. Users edit their draws: a renamed node
 would keep its old hostname label, and the apiserver would refuse a Pod whose priority is not that of its new class.
@@ -43,6 +46,8 @@ WORDS = st.text("abcdefgh", min_size=1, max_size=4)
 NAMES = st.sampled_from("aaabbc").flatmap(lambda name: WORDS if name == "c" else st.just(name))
 REPLICAS = st.integers(0, 4)
 MUTABLE_JOB_FIELDS = {"parallelism": st.integers(1, 3), "backoffLimit": st.integers(0, 3)}
+# The immutable fields of the workloads that this example has drawn so far, by kind, namespace and name.
+IMMUTABLE_FIELDS = st.shared(st.builds(dict), key="kubesim/immutable fields")
 SOMETIMES = st.sampled_from((False, False, False, True))
 # Hypothesis takes longer to build and validate a strategy than to draw from it. So strategies are cached. Callers change
 # the dicts that they draw, so a cached strategy builds each anew, with ``st.builds`` and not ``st.just``.
@@ -149,14 +154,21 @@ def _unless_default(names: Names) -> Names | None:
     return None if names is WORDS else names
 
 
-def _draw_name_and_immutable(draw: st.DrawFn, names: Names | None, immutable: Objects) -> tuple[str, Object]:
+def _draw_name_and_immutable(
+    draw: st.DrawFn, kind: str, names: Names | None, immutable: Objects, namespace: str = "default"
+) -> tuple[str, Object]:
     """Draw a name and the fields that cannot be edited, so that the object can be applied over any namesake in this example."""
-    if names is not None:  # the user's names stay as they are
+    if names is None:
+        fields = draw(immutable)
+        name = _with_suffix(draw(WORDS), fields)
+        immutable = st.just(fields)
+    else:
         name = draw(names)
-        # ``st.shared`` draws once for each key in an example, so a repeated name gets the same fields.
-        return name, deepcopy(draw(st.shared(immutable, key=(immutable, name))))
-    fields = draw(immutable)
-    return _with_suffix(draw(WORDS), fields), fields
+    known = draw(IMMUTABLE_FIELDS)
+    key = (kind, namespace, name)
+    if key not in known:
+        known[key] = draw(immutable)
+    return name, deepcopy(known[key])
 
 
 def _with_suffix(name: str, fields: Object) -> str:
@@ -191,18 +203,17 @@ def _pods(draw: st.DrawFn, names: Names | None, constraints: bool) -> Object:
 
 
 @st.composite
-def _workload(draw: st.DrawFn, kind: str, names: Names | None, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
+def _workload(draw: st.DrawFn, kind: str, names: Names, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
+    return _draw_workload(draw, kind, draw(names), constraints, **fields)
+
+
+def _draw_workload(draw: st.DrawFn, kind: str, name: str, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
     """Draw a workload of ``kind`` whose selector matches its Pod template. ``fields`` are strategies for spec fields; None omits one."""
-    if names is None or kind == "StatefulSet":  # only a StatefulSet has a drawn field that is immutable
-        name, immutable = _draw_name_and_immutable(draw, names, _optional(podManagementPolicy=any_of("Parallel")))
-    else:
-        name = draw(names)
-        immutable = {}
     is_replication_controller = kind == "ReplicationController"
     # Each workload selects only its own Pods. A label's value has at most 63 characters, and ends with a letter or a digit.
     labels = {"app": f"{kind.lower()}-{name}"[:63].rstrip("-.")}
     selector = labels if is_replication_controller else {"matchLabels": labels}
-    spec = {"selector": selector, "template": draw(_templates(labels["app"], constraints)), **immutable}
+    spec = {"selector": selector, "template": draw(_templates(labels["app"], constraints))}
     for key, values in {**fields, "minReadySeconds": any_of(None, 5)}.items():
         if (value := draw(values)) is not None:
             spec[key] = value
@@ -226,7 +237,20 @@ def replication_controllers(names: Names = NAMES, replicas: Counts = REPLICAS, *
 
 def stateful_sets(names: Names = WORDS, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
     """Generate StatefulSets, with either Pod management policy."""
-    return _workload("StatefulSet", _unless_default(names), constraints, replicas=replicas)
+    return stateful_sets_with(_optional(podManagementPolicy=any_of("Parallel")), _unless_default(names), replicas, constraints)
+
+
+@st.composite
+def stateful_sets_with(
+    draw: st.DrawFn, immutable: Objects, names: Names | None, replicas: Counts, constraints: bool, namespace: str = "default"
+) -> Object:
+    """Generate StatefulSets with the ``immutable`` fields, unless an earlier one of their name has others."""
+    name, fields = _draw_name_and_immutable(draw, "StatefulSet", names, immutable, namespace)
+    stateful_set = _draw_workload(draw, "StatefulSet", name, constraints, replicas=replicas)
+    stateful_set["spec"] |= fields
+    for claim in fields.get("volumeClaimTemplates", ()):
+        add_mount(stateful_set["spec"]["template"]["spec"], claim["metadata"]["name"])
+    return stateful_set
 
 
 def daemon_sets(names: Names = NAMES, *, constraints: bool = False) -> Objects:
@@ -254,7 +278,7 @@ def jobs(names: Names = WORDS, *, constraints: bool = False) -> Objects:
 
 @st.composite
 def _jobs(draw: st.DrawFn, names: Names | None, constraints: bool) -> Object:
-    name, spec = _draw_name_and_immutable(draw, names, _job_specs(constraints))
+    name, spec = _draw_name_and_immutable(draw, "Job", names, _job_specs(constraints))
     if names is not None:
         immutable = {key: value for key, value in spec.items() if key not in MUTABLE_JOB_FIELDS}
         spec = immutable | draw(_optional(**MUTABLE_JOB_FIELDS))
