@@ -40,3 +40,11 @@ def test_the_printed_command_repeats_a_failure_and_another_seed_does_not(tmp_pat
     command = shlex.split(outputs[0].splitlines()[-1])
     repeated = subprocess.run(command, cwd=soak_properties.ROOT, capture_output=True, text=True, check=False)
     assert sum_in(repeated.stdout) == sum_in(outputs[0]) != sum_in(outputs[1])
+
+
+def test_the_narrow_search_gets_other_cases_with_each_seed(monkeypatch, capsys):
+    monkeypatch.setattr(soak_properties, "NARROW_CPU_SECONDS", 0.01)
+    assert soak_properties.NARROW_SEARCH in soak_properties.parse([]).paths
+    assert len({tuple(soak_properties.command_of(soak_properties.NARROW_SEARCH, "seeds", seed)) for seed in (1, 2)}) == 2
+    assert soak_properties.main(["--seconds", "0.001", "--seed", "1", soak_properties.NARROW_SEARCH]) == 0
+    assert "passed; narrow: 1 cases" in capsys.readouterr().out

@@ -1,6 +1,7 @@
 """Run properties with one new seed after another: ``python -m tools.soak_properties --seconds 600``.
 
 Each path runs in a process of its own, because what hypothesis draws also depends on the modules that are imported.
+The path ``tools/narrow_search.py`` runs that search.
 A failure is printed with the command that repeats it, and gives the exit status 1.
 """
 
@@ -17,11 +18,17 @@ from tests.suites import SEEDED_PROPERTIES
 
 ROOT = Path(__file__).parent.parent
 REPORT_LINES = 80
+PYTHON = os.path.relpath(sys.executable, ROOT)
+NARROW_SEARCH = "tools/narrow_search.py"
+NARROW_CPU_SECONDS = 60
+NARROW_CASES_MAX = 10**6  # of one search, so that the next seed repeats none
 
 
 def command_of(path: str, profile: str, seed: int) -> list[str]:
     """Return the command that runs the tests of a path with one seed."""
-    command = [os.path.relpath(sys.executable, ROOT), "-m", "pytest", path, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
+    if path == NARROW_SEARCH:
+        return [PYTHON, "-m", "tools.narrow_search", f"--seconds={NARROW_CPU_SECONDS}", f"--first={seed * NARROW_CASES_MAX}"]
+    command = [PYTHON, "-m", "pytest", path, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
     return [*command, "--infrequent-gc", "-o", "faulthandler_timeout=7200"]  # shrinking a failure takes long
 
 
@@ -32,7 +39,7 @@ def passes(command: list[str], label: str) -> bool:
     if done.returncode:
         print(*lines[-REPORT_LINES:], f"{label}: FAILED. To repeat it: {shlex.join(command)}", sep="\n", flush=True)
     else:
-        totals = [line for line in lines if line.startswith(("hypothesis:", "faults:"))]
+        totals = [line for line in lines if line.startswith(("hypothesis:", "faults:", "narrow:"))]
         print(f"{label}: passed", *totals, sep="; ", flush=True)
     return done.returncode == 0
 
@@ -43,7 +50,10 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=600.0, help="wall time; the seed that is under way then is finished")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**9), help="the first seed; by default a random one")
     parser.add_argument("--profile", choices=("seeds", "soak"), default="seeds", help="soak draws ten times the examples of make test")
-    parser.add_argument("paths", nargs="*", default=SEEDED_PROPERTIES, help="by default, the core properties and the correct machines")
+    default_paths = (*SEEDED_PROPERTIES, NARROW_SEARCH)
+    parser.add_argument(
+        "paths", nargs="*", default=default_paths, help="by default, the core properties, the correct machines and the narrow search"
+    )
     options = parser.parse_args(arguments)
     if options.seconds <= 0:
         parser.error(f"--seconds is {options.seconds:g}; expected more than 0")

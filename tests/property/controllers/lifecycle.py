@@ -58,6 +58,8 @@ def perform_any(cluster, step):
             refuse(cluster, write, refuses_kubelets=True)
         case ("allow",):
             allow(cluster)
+        case ("wait",):  # only the pause of a step that shrinking has dropped
+            pass
         case ("interfere",):
             cluster.parts.controllers.link.contested_count = 8
         case "time-out-kubelets", time_outs:
