@@ -9,7 +9,7 @@ import pytest
 from kubesim import ApiError
 from kubesim.testing import explore
 from kubesim.testing.exploration import timeline
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import PrintedDifference
 from tests.testing.controllers import kit
 from tests.testing.controllers.kit import delete, ensure, for_site, make, set_status, site, story, tolerating, violation
 
@@ -227,7 +227,7 @@ def test_one_refused_write_of_a_working_controller_is_a_warning():
 
 
 def test_a_long_value_is_shown_where_it_differs():
-    text = str(Difference("ConfigMap default/a", [], [], [("data.conf", "#" * 300 + "steady" + "#" * 300, "#" * 300 + "guessed")]))
+    text = str(PrintedDifference("ConfigMap default/a", [], [], [("data.conf", "#" * 300 + "steady" + "#" * 300, "#" * 300 + "guessed")]))
     assert "#steady#" in text and "#guessed" in text and max(map(len, text.splitlines())) <= 100
 
 

@@ -8,7 +8,7 @@ import pytest
 from kubesim.testing import NoVerdict, builders, explore
 from kubesim.testing.exploration.edits.drawing import Drawing
 from kubesim.testing.exploration.scenario_file import read_scenario_file
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import PrintedDifference
 from tests.testing.controllers import kit
 from tests.testing.controllers.kit import ensure, for_site, make, set_status, site, story, violation
 
@@ -558,5 +558,5 @@ def test_a_long_report_keeps_the_cause_of_each_finding(is_long, monkeypatch):
 
 def test_a_long_list_hides_no_other_field_of_a_difference():
     arguments = [(f"args[{index}]", "'-v'", None) for index in range(10)]
-    difference = Difference("Pod default/web", [], [], [*arguments, ("image", "'web'", "'proxy'")])
+    difference = PrintedDifference("Pod default/web", [], [], [*arguments, ("image", "'web'", "'proxy'")])
     assert str(difference).splitlines()[-2:] == ["  image: expected 'web', found 'proxy'", "  ... 3 more fields"]

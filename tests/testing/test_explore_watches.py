@@ -3,7 +3,8 @@
 import pytest
 
 from kubesim.testing import explore
-from kubesim.testing.exploration.placement import Placement, without_placement
+from kubesim.testing.exploration.exemptions.placement import Placement, without_placement
+from kubesim.testing.search.difference import FieldChange
 from tests.testing.controllers import kit
 from tests.testing.controllers.kit import delete, ensure, for_site, make, site, story, tolerating, violation
 
@@ -70,14 +71,15 @@ def test_a_crash_lasts_until_the_deletion_through_an_edit_and_a_wait():
 @pytest.mark.parametrize(
     ("changes", "is_excused"),
     [
-        ([("status.node", "'node-1'", "'node-2'")], True),
-        ([("status.url", "'http://node-1:80'", "'http://node-2:80'")], True),
-        ([("status.pods.node-1", "1", None), ("status.pods.node-2", None, "1")], True),
-        ([("status.url", "'http://node-1:80'", "'http://node-2:81'")], False),
-        ([("status.node", "'node-1'", "'node-3'")], False),  # its Pod has left that node
-        ([("status.node", "'node-1'", None)], False),
+        ([("status.node", ("node-1",), ("node-2",))], True),
+        ([("status.url", ("http://node-1:80",), ("http://node-2:80",))], True),
+        ([("status.pods.node-1", (1,), ()), ("status.pods.node-2", (), (1,))], True),
+        ([("status.url", ("http://node-1:80",), ("http://node-2:81",))], False),
+        ([("status.node", ("node-1",), ("node-3",))], False),  # its Pod has left that node
+        ([("status.node", ("node-1",), ())], False),
     ],
 )
 def test_only_a_current_copy_of_a_pods_node_is_excused(changes, is_excused):
     expected, found = Placement({"node-1"}, {"node-1"}), Placement({"node-2", "node-3"}, {"node-2"})
+    changes = [FieldChange(*each) for each in changes]
     assert without_placement(changes, expected, found) == ([] if is_excused else changes)

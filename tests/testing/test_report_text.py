@@ -7,7 +7,7 @@ import pytest
 from kubesim.kernel.time import SECOND
 from kubesim.testing import logs
 from kubesim.testing.exploration import programs, timeline
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, FieldChange, PrintedDifference
 from kubesim.testing.search.plan import Injection
 from kubesim.testing.search.report import Finding, ReportData, Violation
 from tests.testing.controllers.kit import make
@@ -57,7 +57,7 @@ def test_a_long_line_of_a_log_keeps_its_error(start, length, is_split):
 )
 def test_a_long_value_is_shown_from_just_before_its_difference(equal, text):
     same = "a" * equal
-    assert str(Difference("Secret s", [], [], [("xy", f"{same}1", f"{same}2")])) == "Secret s:\n" + text.format(same)
+    assert str(PrintedDifference("Secret s", [], [], [("xy", f"{same}1", f"{same}2")])) == "Secret s:\n" + text.format(same)
 
 
 @pytest.mark.parametrize(("count", "last"), [(8, "  Secret 7: expected 1, found 0"), (9, "  ... 1 more")])
@@ -75,7 +75,7 @@ def test_patience_is_advised_unless_there_are_only_duplicates(expected, found, a
 
 def test_a_violation_as_json():
     fault = Injection("crash", "operator")
-    difference = Difference("Secret s", [], [], [("data.a", "1", None)])
+    difference = Difference("Secret s", [], [], [FieldChange("data.a", (1,), ())])
     violation = Violation(Finding("end-state", "it differs", [difference]), 0, (fault,), ReportData(["t"], "oops\n", {"o": ["l"]}, 0, "s"))
     violation.run_number = 7
     assert violation.as_dict() == {

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 import pytest
 
 from kubesim.testing.exploration import causes
-from kubesim.testing.exploration.edits.differences import _is_larger_claim
+from kubesim.testing.exploration.exemptions.edits import CLAIM_SIZE, is_larger_claim
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.frameworks import KopfObserver
 from kubesim.testing.exploration.normalizer import NamePattern
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Write
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, FieldChange, Placeholder
 from tests.testing.controllers.kit import make
 
 
@@ -37,7 +37,7 @@ def test_a_second_value_of_about_the_same_length_replaces_a_generated_one(length
     assert (values.find_replaced(with_passwords("a" * 20, "c" * length)) is not None) == is_replaced
 
 
-@pytest.mark.parametrize(("scheduled", "value"), [({"u": "a"}, "<node>"), ({}, "'a'")])
+@pytest.mark.parametrize(("scheduled", "value"), [({"u": "a"}, Placeholder("<node>")), ({}, "a")])
 def test_only_a_node_that_the_scheduler_chose_may_differ(scheduled, value):
     state = state_after(make("Pod", "web", spec={"nodeName": "a"}), resource="pods", scheduled=scheduled)
     assert [found for _, found in state.values("Pod web", "spec.nodeName")] == [value]
@@ -54,13 +54,14 @@ def test_a_random_part_of_five_characters_is_recognized_on_its_own(part, text):
     [("1", "2", "leftover"), ("2", "1", "random"), ("1", "01", "random"), ("11111", "22222", "leftover"), ("111111", "222222", "random")],
 )
 def test_only_a_short_number_that_grows_is_taken_for_a_counter(old, new, cause):
-    assert causes.likely_cause([Difference("x", [], [], [("data.n", old, new)])], True, False)[0] == cause
+    assert causes.likely_cause([Difference("x", [], [], [FieldChange("data.n", (old,), (new,))])], True, False)[0] == cause
 
 
 @pytest.mark.parametrize(("size", "is_kept"), [("1023Mi", False), ("1024Mi", True), ("2Gi", True)])
 def test_a_claim_need_not_shrink_after_an_edit(size, is_kept):
-    expected, found = ({"spec": {"resources": {"requests": {"storage": each}}}} for each in ("1Gi", size))
-    assert _is_larger_claim(Difference("PersistentVolumeClaim default/data", [expected], [found], [])) == is_kept
+    expected, found = ({"kind": "PersistentVolumeClaim", "spec": {"resources": {"requests": {"storage": each}}}} for each in ("1Gi", size))
+    change = FieldChange(CLAIM_SIZE, ("1Gi",), (size,))
+    assert is_larger_claim(Difference("PersistentVolumeClaim default/data", [expected], [found], [change]), None) == is_kept
 
 
 @pytest.mark.parametrize(("prefix", "name", "text"), [("key-", "key-abcde", "key-*"), ("key-", "chosen", "chosen")])

@@ -12,7 +12,7 @@ A *variation* is a further run without faults, with another seed. A value that d
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from kubesim.testing.exploration.generated import GeneratedValues
+from kubesim.testing.exploration.exemptions.generated import GeneratedValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.report import Finding
 

@@ -7,17 +7,11 @@ of the second change. It begins after the last ``run_until`` between them, since
 from collections.abc import Iterator
 from itertools import pairwise
 
-from kubesim.api import meta
 from kubesim.cluster.cluster import USER
 from kubesim.faults import api
 from kubesim.kernel.time import MILLISECOND, MINUTE
-from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.trace import Trace, Write
-from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.plan import EARLY_CHANGE, Injection, Plan
-from kubesim.testing.search.report import Finding
-from kubesim.types import Object
 
 PAUSES_MAX = 3  # of those between the controllers' writes in one step, the longest get an early change
 DELAY_NS = 100 * MILLISECOND  # how far into a long pause the change comes
@@ -65,32 +59,6 @@ def _awaited_creations(trace: Trace, step: int) -> list[Write] | None:
                 return None
             creations.append(creation)
     return creations
-
-
-def without_overwritten_edits(differences: list[Difference], run: Run) -> list[Difference]:
-    """Drop the differences of a run in which a controller, still at work, has set its own fields again after an early edit, and warn.
-
-    Its own fields are the labels and annotations of an object that it has made, and what that object had before the edit.
-    """
-    if not any(each.kind == EARLY_CHANGE for each in run.plan):
-        return differences
-    own_uids = {each.uid for each in run.trace.controller_creations}
-    edits = {each.uid: each for each in run.trace.scenario_writes if each.step == run.injector.missed_steps.stop and each.uid in own_uids}
-    for difference in differences:
-        for obj in difference.found:
-            edit = edits.get(meta.uid_of(obj))
-            if edit is not None and (paths := sorted(difference.paths & _reset_paths(edit, obj, run.setup.ignore))):
-                summary = f"an edit of {paths[0]} of {difference.name} is kept, but is overwritten if it comes early"
-                run.warnings.append(Finding("overwrites", summary, symptom=f"{obj['kind']}.{paths[0]}"))
-                return []  # the other differences may follow from it
-    return differences
-
-
-def _reset_paths(edit: Write, obj: Object, ignore: Ignore) -> set[str]:
-    """Return the controller's own fields that an edit has changed, and that ``obj`` no longer has as edited."""
-    before, edited, now = (dict(ignore.fields(each)) for each in (edit.previous or edit.obj, edit.obj, obj))
-    own = {*before, *(path for path in edited if path.startswith(("metadata.labels.", "metadata.annotations.")))}
-    return {path for path in own if edited.get(path) not in (before.get(path), now.get(path))}
 
 
 def _plans_during_work(trace: Trace, wait: range, earliest_ns: int) -> Iterator[Plan]:

@@ -16,7 +16,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.faults.api import LOST_ANSWER
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import IGNORED_METADATA
-from kubesim.testing.exploration.handler_results import HandlerLog
+from kubesim.testing.exploration.handler_log import HandlerLog
 from kubesim.types import Object
 
 KOPF_AGENT = "kopf/"

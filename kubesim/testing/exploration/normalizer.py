@@ -17,16 +17,26 @@ import orjson
 from kubesim.api import meta
 from kubesim.hosting.cluster.progress import TIMESTAMP
 from kubesim.testing.exploration.trace import Trace, display_name
+from kubesim.testing.search.difference import Placeholder
 from kubesim.types import Object
 
 TEMPLATE_HASHING_CONTROLLERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
 PLAIN_TEXTS_MAX = 4096
 RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
+COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
+# Matches a Unix time, a date such as 2024-01-31, or a time of day.
+TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
+# These placeholders stand within a string.
+ADDRESS = "<address>"
+DELETED_NAME = "*(deleted)"
+DELETED_UID = "<uid of a deleted object>"
 # A time, a uid, an IPv4 address, or the random suffix of a Pod's token volume.
 _GENERATED = re.compile(
     rf"(?P<time>{TIMESTAMP.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
     r"|(?<=kube-api-access-)(?P<volume>\w{5})"
 )
+# A path, the ``repr`` of a value, and that value. The ``repr`` sorts values of any type, and tells True from 1.
+NormalizedField = tuple[str, str, Any]
 
 
 class NamePattern(NamedTuple):
@@ -73,7 +83,7 @@ class Normalizer:
         for uid, creation in self._trace.creations.items():
             name = meta.name_of(creation.obj)
             prefix = creation.obj["metadata"].get("generateName")
-            star = "*" if uid in self._by_uid else "*(deleted)"
+            star = "*" if uid in self._by_uid else DELETED_NAME
             if prefix and name[:-5] == prefix[:58]:  # the apiserver cuts generateName to 58 characters and appends 5 random ones
                 yield name, name[:-5] + star
             elif pattern := next((each for each in patterns if each.random_part(creation.resource, name)), None):
@@ -93,15 +103,15 @@ class Normalizer:
                 self._plain_texts.add(text)
         return self._cache[text]
 
-    def field(self, obj: Object, path: str, value: Any) -> tuple[str, str]:
-        """Return the normalized path and value of a field. Of an observed generation, only whether it is current matters."""
+    def field(self, obj: Object, path: str, value: Any) -> NormalizedField:
+        """Normalize a field. Of an observed generation, only whether it is current matters."""
         if path.endswith("observedGeneration") and path.startswith("status"):
-            shown = "<current>" if value == meta.generation_of(obj) else "<outdated>"
+            value = Placeholder("<current>" if value == meta.generation_of(obj) else "<outdated>")
         elif path == "spec.nodeName" and meta.uid_of(obj) in self._trace.scheduled:
-            shown = "<node>"
-        else:
-            shown = repr(self.text(_sorted_if_json(value)) if isinstance(value, str) else value)
-        return self.text(path), shown
+            value = Placeholder("<node>")
+        elif isinstance(value, str):
+            value = self.text(_sorted_if_json(value))
+        return self.text(path), repr(value), value
 
     def has_generated_name(self, text: str) -> bool:
         """Whether a string contains a generated name."""
@@ -133,8 +143,8 @@ class Normalizer:
         if value in self._by_uid:
             return f"<uid of {_GENERATED.sub('*', display_name(self._by_uid[value]))}>"
         if value in self._trace.creations:
-            return "<uid of a deleted object>"
-        return "<address>" if value in self._addresses else value
+            return DELETED_UID
+        return ADDRESS if value in self._addresses else value
 
 
 @lru_cache(maxsize=8)

@@ -1,21 +1,14 @@
 """Compare the end state of a run with faults against that of the *reference*, the run of the same test scenario without faults.
 
-A difference counts only if no run without faults shows it too. Such runs, with other seeds, other orders of reconciliation or an extra
-hour, are made when they are first needed.
+A difference counts only if ``exemptions/table.py`` does not exempt it, and if no run without faults shows it too. Such runs, with other
+seeds, other orders of reconciliation or an extra hour, are made when they are first needed.
 
 A *variation* repeats the reference with another seed, start time and revision numbers. Names and values that differ between variations are
 *generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
 reference, and ``found`` from the run with faults. A *step* is one ``run_*`` call of the scenario.
 
-``Reference.differences`` is the main check. It tries one explanation after another, the cheapest first, and reports only what is left:
-
-1. The values are generated.
-2. The end state depends on the order in which objects are reconciled, even without faults.
-3. The controller is only late, and catches up within an hour.
-4. The run without faults changes in the same way within that hour.
-
-The other methods look for what an end state does not show: a missing watch, a lost command, or a password that was generated twice. A
-program is *exclusive* if only one copy of it can run at a time. It has to be killed before a further run is made.
+``Reference.differences`` is the main check. The other methods look for what an end state does not show: a missing watch, a lost command, or
+a password that was generated twice. A program is *exclusive* if only one copy of it can run at a time, so a further run has to kill it.
 """
 
 from collections.abc import Iterator
@@ -25,13 +18,11 @@ from functools import cached_property, partial
 from kubesim.api import meta
 from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.commands import ExpectedCommands
-from kubesim.testing.exploration.early_changes import without_overwritten_edits
-from kubesim.testing.exploration.generated import GeneratedValues, name_patterns
+from kubesim.testing.exploration.exemptions.generated import GeneratedValues, name_patterns
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.handler_orders import HandlerOrders
-from kubesim.testing.exploration.kept_defaults import without_kept_defaults
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.side_runs import note_failure, play_side_run
-from kubesim.testing.exploration.skipped_steps import is_missing_due_to_skipped_step, lacks_work_of_skipped_step
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, display_name
@@ -80,13 +71,13 @@ class Reference:
         )
         return not run.scenario_ran_ahead or reference_writes == run_writes
 
-    def matches_except_generated(self, state: State) -> bool:
+    def matches(self, state: State) -> bool:
         """Return whether ``state`` equals the reference's state, apart from generated names and values."""
-        return not self.state.differences(state) or not self.differences_between(self.state, state)
+        return not compare(self.state, state, Mode.PLAIN, self)
 
-    def differences_between(self, expected: State, state: State) -> list[Difference]:
-        """Return how two states differ, apart from generated names and values."""
-        return self._generated_values.differences(expected, state)
+    def without_generated(self, expected: State, found: State) -> list[Difference]:
+        """Apply the exemption "generated" for ``compare``."""
+        return self._generated_values.differences(expected, found)
 
     def with_name_patterns(self, state: State) -> State:
         """Return ``state`` such that the names which the controllers make up count as generated."""
@@ -117,9 +108,9 @@ class Reference:
                 run.converge(partial(run.injector.restart, *self.controllers))
                 states.append(run.state())
         before, after_restart, after_second_restart = states
-        if run.finding is not None or self.differences_between(after_restart, after_second_restart):
+        if run.finding is not None or compare(after_restart, after_second_restart, Mode.PLAIN, self):
             return []
-        return self.differences_between(after_restart, before)
+        return compare(after_restart, before, Mode.PLAIN, self)
 
     def hidden_by_timers(self, step: int, expected: State, state: State, trace: Trace) -> list[Difference]:
         """Return the differences after ``step`` that went away only because the controller changes those objects again later.
@@ -129,7 +120,7 @@ class Reference:
         """
         history = self._versions_after(step, state, trace)
         unreached = []  # each difference, with those of its paths that never got their expected value
-        for difference in self.differences_between(expected, state):
+        for difference in compare(expected, state, Mode.PLAIN, self):
             if paths := _unreached_paths(difference, history):
                 unreached.append((difference, paths))
         timed_paths = self._paths_changed_by_timers(step, expected) if unreached else {}  # this may take a further run
@@ -137,9 +128,9 @@ class Reference:
 
     def _paths_changed_by_timers(self, step: int, expected: State) -> dict[str, set[str]]:
         """Return, by object, the paths at which the controller itself leaves ``expected`` after ``step``, within an extra hour."""
-        later = self._state_an_hour_later
+        later = self.state_an_hour_later
         rewritten = self._versions_after(step, later, later.trace)
-        return {each.name: each.paths for each in self.differences_between(expected, later) if rewritten.fields_of(each.name)}
+        return {each.name: each.paths for each in compare(expected, later, Mode.PLAIN, self) if rewritten.fields_of(each.name)}
 
     def _versions_after(self, step: int, state: State, trace: Trace) -> State:
         """Return every version of an object that the controllers wrote after ``step``, named as in a ``Difference``."""
@@ -148,41 +139,22 @@ class Reference:
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""
         state = run.state()
-        if not self.state.differences(state) or not self._unexplained_differences(run, self.state, state):
-            return []
-
         # Another order of reconciliation may lead to this state without any fault. Finding out takes further runs, which an exclusive
         # program allows only once this run is over.
         is_exclusive = any(each.is_exclusive for each in run.controllers)
-        if not is_exclusive and self._is_only_reordered(run, state):
+        usual_states = [self.state] if is_exclusive else self._usual_states(state)
+        if any(not compare(each, state, Mode.FAULT, self, run=run) for each in usual_states):
             return []
-
-        # The controller may only be late. After an hour, the state may equal the reference's, either as it was or as it is by then.
-        run.run_extra_hour()
+        run.run_extra_hour()  # the controller may only be late
         state = run.state()
         kill_exclusive_programs(run)
-        if not self._unexplained_differences(run, self.state, state) or self._is_only_reordered(run, state):
-            return []
-        return self._unexplained_differences(run, self._state_an_hour_later, state)
+        return self.lasting_differences(state, Mode.FAULT, run)
 
-    def _is_only_reordered(self, run: Run, state: State) -> bool:
-        return any(not self._unexplained_differences(run, other, state) for other in self._reordered_states(state))
-
-    def lasting_differences(self, state: State) -> list[Difference]:
-        """Return ``differences`` for a state that has had its extra hour."""
-        if self.matches_except_generated(state):
+    def lasting_differences(self, state: State, mode: Mode = Mode.PLAIN, run: Run | None = None) -> list[Difference]:
+        """Return ``differences`` for a state that has had its extra hour. It may be the usual one as that was, or as it is by then."""
+        if any(not compare(each, state, mode, self, run=run) for each in self._usual_states(state)):
             return []
-        if any(not self.differences_between(each, state) for each in self._reordered_states(state)):
-            return []
-        return self.differences_between(self._state_an_hour_later, state)
-
-    def _unexplained_differences(self, run: Run, reference: State, state: State) -> list[Difference]:
-        """Return how ``state`` differs from ``reference``, apart from generated values and what a skipped step would have made."""
-        differences = self.differences_between(reference, state)
-        differences = without_kept_defaults(differences, reference, state)
-        differences = without_overwritten_edits(differences, run)
-        differences = [each for each in differences if not lacks_work_of_skipped_step(each, reference.trace, run)]
-        return [each for each in differences if not is_missing_due_to_skipped_step(each, reference.trace, run)]
+        return compare(self.state_an_hour_later, state, mode, self, run=run)
 
     def find_replaced_value(self, run: Run) -> Finding | None:
         """Find a generated value that the run has replaced. Call it last, since it may make runs and so kills the run's programs."""
@@ -227,7 +199,7 @@ class Reference:
             return False
         step = self.setup.step_limit - 1
         states = [each[step] for each in whole._variations_by_step if step < len(each)]
-        return len(states) == self._variation_count and not any(map(self.state.differences, states))
+        return len(states) == self._variation_count and not any(compare(self.state, each, Mode.PLAIN) for each in states)
 
     @cached_property
     def _generated_values(self) -> GeneratedValues:
@@ -235,20 +207,21 @@ class Reference:
 
     @cached_property
     def _stable_values(self) -> StableValues:
-        return StableValues(self.state, lambda: self._variations, lambda: self._state_an_hour_later)
+        return StableValues(self.state, lambda: self._variations, lambda: self.state_an_hour_later)
 
     @cached_property
     def _commands(self) -> ExpectedCommands:
         return ExpectedCommands(self.state, self._variations, self._generated_values)
 
-    def _reordered_states(self, state: State) -> Iterator[State]:
-        """Yield the end states of other orders of work that may explain ``state``."""
+    def _usual_states(self, state: State) -> Iterator[State]:
+        """Yield the reference's end state, and then those of other orders of work that may explain ``state``."""
+        yield self.state
         yield from self._shuffled_states
         yield from self._handler_orders.states_like(state)
 
     @cached_property
     def _handler_orders(self) -> HandlerOrders:
-        return HandlerOrders(self.state, lambda order: end_state(replace(self.setup, handler_order=order)), self.matches_except_generated)
+        return HandlerOrders(self.state, lambda order: end_state(replace(self.setup, handler_order=order)), self.matches)
 
     @cached_property
     def _shuffled_states(self) -> list[State]:
@@ -259,7 +232,8 @@ class Reference:
         return [*filter(None, (end_state(replace(self.setup, variation=number, shuffles_work=True)) for number in numbers))]
 
     @cached_property
-    def _state_an_hour_later(self) -> State:
+    def state_an_hour_later(self) -> State:
+        """The end state of a run without faults that has had an extra hour."""
         return end_state(self.setup, runs_extra_hour=True) or self.state
 
 
@@ -281,7 +255,7 @@ def _unreached_paths(difference: Difference, history: State) -> set[str]:
     """Return the paths of a difference that have their expected value in none of the object versions in ``history``."""
     versions = history.fields_of(difference.name)
     if difference.fields:
-        return {path for path, expected, _ in difference.fields if all(each.get(path) != expected for each in versions)}
+        return {path for path, expected, _ in difference.fields if all(each.get(path, ()) != expected for each in versions)}
     # Otherwise the number of objects differs. A missing object may have been written later, and an extra one may have been deleted.
     if difference.missing_count > 0:
         is_reached = bool(versions)

@@ -23,7 +23,7 @@ from functools import cache, cached_property, partial
 from kubesim.drive.deadline import TimeIsUp
 from kubesim.faults.api import INTERNAL, LOST_ANSWER, READS, WRITES
 from kubesim.kernel.rng import Stream
-from kubesim.testing.exploration import causes, fault_free, frameworks, generated, oracles, priorities, programs, script, symptoms
+from kubesim.testing.exploration import causes, fault_free, frameworks, oracles, priorities, programs, script, symptoms
 from kubesim.testing.exploration.actors import children, endings, marks
 from kubesim.testing.exploration.actors.checker import ActorChecker
 from kubesim.testing.exploration.blind_spots import blind_spots
@@ -32,6 +32,8 @@ from kubesim.testing.exploration.early_changes import early_change_plans
 from kubesim.testing.exploration.edits.comparison import EditComparison
 from kubesim.testing.exploration.edits.results import EditResult
 from kubesim.testing.exploration.edits.samples import Samples
+from kubesim.testing.exploration.exemptions.generated import name_patterns
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.explored_cluster import NeedsWallClock
 from kubesim.testing.exploration.recovery import Recovery
 from kubesim.testing.exploration.reference import Reference, end_state, kill_exclusive_programs
@@ -40,7 +42,7 @@ from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.side_runs import CERTAIN_FAILURES, side_unchecked, side_warnings
 from kubesim.testing.exploration.step_states import StepStates
 from kubesim.testing.search.contract import Evidence, Subject
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, shared
 from kubesim.testing.search.errors import ended_threads, set_aside
 from kubesim.testing.search.plan import EXTENSIONS_PER_RUN, FAULTS_MAX, Plan, encode
 from kubesim.testing.search.report import MISSING_WATCH, Coverage, Finding, Violation
@@ -143,8 +145,7 @@ class RunChecker(Subject):
         """
         for result in self._own_edit_results:
             if (finding := result.finding) and finding.differences:
-                example = " ".join(str(finding.differences[0]).split())
-                coverage.warnings[f"edit/{finding.symptom}"] = f"{finding.summary}: {example}"
+                coverage.warnings[f"edit/{finding.symptom}"] = f"{finding.summary}: {finding.differences[0].one_line()}"
             # These runs lack the scenario's later steps, on which the edited object may rely. Only a hot loop is a bug in spite of that.
             for failure in (*result.findings, *(each for each, _ in result.side_failures)):
                 headline = failure.summary.splitlines()[0]
@@ -168,8 +169,8 @@ class RunChecker(Subject):
         """Return the differences from the reference, except in random names, on which the replay of a fault does not depend."""
         reference_state = self.reference.state
         state = run.state()
-        patterns = generated.name_patterns(reference_state, [state])
-        return reference_state.with_name_patterns(patterns).differences(state.with_name_patterns(patterns))
+        patterns = name_patterns(reference_state, [state])
+        return compare(reference_state.with_name_patterns(patterns), state.with_name_patterns(patterns), Mode.PLAIN)
 
     def run(self, plan: Plan) -> Evidence:
         evidence = self._try_plan(plan)
@@ -262,7 +263,7 @@ class RunChecker(Subject):
             has_all_programs = control.cluster.supervisor.controllers.keys() == self.reference.controllers.keys()
         # A scenario cannot be cut off before its first step, since a ``step_limit`` of 0 means none. The control run then shows nothing.
         is_complete = bool(steps) and has_all_programs and control.finding is None
-        return is_complete and self.reference.matches_except_generated(control.state())
+        return is_complete and self.reference.matches(control.state())
 
     def _check_health(self, run: Run) -> Finding | None:
         """Find work that fails only after the faults, and is still failing an hour later."""
@@ -317,7 +318,8 @@ class RunChecker(Subject):
             return Finding(MISSING_WATCH, summary, missed, symptom=symptom, places=places, former_oracle="end-state")
 
         kill_exclusive_programs(run)  # ``_own_edit_results`` makes further runs
-        if ignored_edit := next((each for each in self._own_edit_results if each.explains(wrong)), None):
+        effects = shared(wrong, compare(reference.state_an_hour_later, run.state(), Mode.EFFECT, reference))
+        if ignored_edit := next((each for each in self._own_edit_results if each.explains(effects)), None):
             summary = f"without faults, {ignored_edit.summary}; the state of the new cluster is shown as the expected one"
             wrong = [each.reversed() for each in wrong]
         else:

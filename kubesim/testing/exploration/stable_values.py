@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from kubesim.api import meta
 from kubesim.testing.exploration import symptoms, trace
-from kubesim.testing.exploration.generated import COPY_CHARS_MIN, TIME_LIKE
+from kubesim.testing.exploration.normalizer import COPY_CHARS_MIN, TIME_LIKE
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.report import Finding
 

@@ -9,15 +9,13 @@ The *scenario* is the user's test function, and the *controllers* are the code u
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kubesim.api import meta
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.handler_results import without_handler_results
-from kubesim.testing.exploration.normalizer import NamePattern, Normalizer
-from kubesim.testing.exploration.placement import Placement, placement_of, without_placement
+from kubesim.testing.exploration.normalizer import NamePattern, NormalizedField, Normalizer
 from kubesim.testing.exploration.trace import Trace, display_name
-from kubesim.testing.search.difference import Difference, FieldChange
+from kubesim.testing.search.difference import Difference, FieldChange, Placeholder, Values
 from kubesim.types import Object
 
 # Bookkeeping of the apiserver and the built-in components, which depends on timing or on the way to the end state.
@@ -34,7 +32,8 @@ VOLATILE_FIELDS = (
 )  # fmt: skip
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 CLUSTER_ROLES = "clusterroles.rbac.authorization.k8s.io"
-Fields = tuple[tuple[str, str], ...]  # the path and the normalized value of each field of an object
+ANY_VALUE = Placeholder("<any value>")
+Fields = tuple[NormalizedField, ...]  # those of one object
 ObjectField = tuple[str, str]  # the normalized name of an object, and a path
 
 
@@ -68,7 +67,7 @@ class State:
         self.trace = trace
         self.ignore = ignore
         self._patterns = patterns
-        self._handlers = trace.kopf.handlers.history()
+        self.handlers = trace.kopf.handlers.history()
         self._normalized_by_resource: dict[str, dict[str, list[_NormalizedObject]]] = {}  # the cache of ``_objects_by_name``
         self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
 
@@ -76,7 +75,7 @@ class State:
         """Return a State of the same objects, in which the names that match ``patterns`` count as generated."""
         if patterns and patterns not in self._states_by_patterns:
             state = self._states_by_patterns[patterns] = State(self.objects, self.trace, self.ignore, patterns)
-            state._handlers = self._handlers  # the run may have gone on since
+            state.handlers = self.handlers  # the run may have gone on since
         return self._states_by_patterns.get(patterns, self)
 
     def written_after(self, step: int, trace: Trace) -> "State":
@@ -87,9 +86,9 @@ class State:
                 versions[write.resource].append(write.obj)
         return State(versions, trace, self.ignore)
 
-    def fields_of(self, name: str) -> list[dict[str, str]]:
+    def fields_of(self, name: str) -> list[dict[str, Values]]:
         """Return the normalized fields of each object whose normalized name is ``name``."""
-        return [dict(fields) for fields, _ in self._objects_called(name)]
+        return [{path: (value,) for path, _, value in fields} for fields, _ in self._objects_called(name)]
 
     def _objects_called(self, name: str) -> Iterator[_NormalizedObject]:
         for resource in sorted(self._written_resources):
@@ -99,6 +98,11 @@ class State:
     def objects_by_uid(self) -> dict[str, Object]:
         """The objects by uid."""
         return {meta.uid_of(obj): obj for objects in self.objects.values() for obj in objects}
+
+    @cached_property
+    def scheduled(self) -> dict[str, str]:
+        """By uid, the node of each Pod that the scheduler has bound. The run may go on, so this is a copy."""
+        return dict(self.trace.scheduled)
 
     @cached_property
     def controller_chosen_names(self) -> dict[str, list[str]]:
@@ -141,12 +145,12 @@ class State:
         is_default = meta.labels_of(role).get("kubernetes.io/bootstrapping") == "rbac-defaults"
         return is_default and all(write.uid != meta.uid_of(role) for write in self.trace.writes)
 
-    def values(self, name: str, path: str) -> list[tuple[Object, str]]:
+    def values(self, name: str, path: str) -> list[tuple[Object, Any]]:
         """Return each object whose normalized name is ``name``, with its value of the field ``path``."""
-        return [(obj, value) for fields, obj in self._objects_called(name) for own_path, value in fields if own_path == path]
+        return [(obj, value) for fields, obj in self._objects_called(name) for own_path, _, value in fields if own_path == path]
 
     def differences(self, other: "State", mask: Mask = NO_MASK) -> list[Difference]:
-        """Return how ``other`` differs, in the kinds that the scenario or a controller wrote. The fields of ``mask`` may have any value."""
+        """Return all that differs outside ``mask``, in the kinds that the scenario or a controller wrote. Only ``compare`` calls this."""
         result = []
         for resource in sorted(self._written_resources | other._written_resources):
             expected_by_name = self._objects_by_name(resource)
@@ -155,17 +159,9 @@ class State:
                 expected = expected_by_name.get(name, [])
                 found = found_by_name.get(name, [])
                 changes = _changed_fields(name, expected, found, mask)
-                if changes:  # drop those that only show that Pods got other nodes
-                    changes = without_placement(changes, self._placement, other._placement)
-                if changes and not other.trace.kopf.known_failure:
-                    changes = without_handler_results(changes, (expected[0].obj, found[0].obj), (self._handlers, other._handlers))
                 if changes or len(expected) != len(found):
                     result.append(Difference(name, [each.obj for each in expected], [each.obj for each in found], changes))
         return result
-
-    @cached_property
-    def _placement(self) -> Placement:
-        return placement_of(self.objects["nodes"], self.trace.scheduled, self.objects_by_uid)
 
 
 def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_NormalizedObject], mask: Mask) -> list[FieldChange]:
@@ -176,25 +172,28 @@ def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_N
     old, new = (Counter(_masked(name, each.fields, mask) for each in side) for side in (expected, found))
     if old == new or len(expected) != len(found):
         return []
-    old_values = _values_by_path(old - new)
-    new_values = _values_by_path(new - old)
-    paths = sorted(old_values | new_values)
-    return [(path, old_values.get(path), new_values.get(path)) for path in paths if old_values.get(path) != new_values.get(path)]
+    old_by_path = _by_path(old - new)
+    new_by_path = _by_path(new - old)
+    paths = [path for path in sorted(old_by_path | new_by_path) if old_by_path[path] != new_by_path[path]]
+    return [FieldChange(path, _values(old_by_path[path]), _values(new_by_path[path])) for path in paths]
 
 
 def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
-    """Drop the fields of the object ``name`` that may have any value. Those that must be set remain, as "<any value>"."""
+    """Drop the fields of the object ``name`` that may have any value. Those that must be set remain, as ``ANY_VALUE``."""
     if not mask.any_value:
         return fields
-    compared = ((path, value) for path, value in fields if (name, path) not in mask.any_value)
-    required = dict.fromkeys((path, "<any value>") for path, _ in fields if (name, path) in mask.required)
-    return (*compared, *required)
+    compared = (field for field in fields if (name, field[0]) not in mask.any_value)
+    required = dict.fromkeys(path for path, _, _ in fields if (name, path) in mask.required)
+    return (*compared, *((path, ANY_VALUE.text, ANY_VALUE) for path in required))
 
 
-def _values_by_path(objects: Counter[Fields]) -> dict[str, str]:
-    """Return the values that these objects have at each path, separated by commas."""
-    values = defaultdict(list)
+def _by_path(objects: Counter[Fields]) -> defaultdict[str, list[NormalizedField]]:
+    by_path = defaultdict(list)
     for fields in sorted(objects.elements()):
-        for path, value in fields:
-            values[path].append(value)
-    return {path: ", ".join(each) for path, each in values.items()}
+        for field in fields:
+            by_path[field[0]].append(field)
+    return by_path
+
+
+def _values(fields: list[NormalizedField]) -> Values:
+    return tuple(value for _, _, value in fields)

@@ -18,12 +18,13 @@ from typing import NamedTuple
 
 from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.time import HOUR
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.side_runs import note_failure
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.symptoms import symptom_of
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, beyond
 from kubesim.testing.search.plan import Plan
 from kubesim.testing.search.report import Finding, Violation
 
@@ -94,10 +95,10 @@ class StepStates:
         Two bugs can end alike, and so count as one finding. The names of findings stay as they are, since users have accepted them.
         """
         for mismatch in self._mismatches(run):
-            if not differences_beyond(self._full_reference.differences_between(mismatch.expected, mismatch.found), shown):
+            if not beyond(compare(mismatch.expected, mismatch.found, Mode.PLAIN, self._full_reference), shown):
                 continue
             violation = self._check_mismatch(mismatch)
-            if violation is not None and (further := differences_beyond(violation.differences, shown)):
+            if violation is not None and (further := beyond(violation.differences, shown)):
                 symptom, example = self._describe(further, run)
                 summary = f"a run with a wrong end state has further differences after step {mismatch.step + 1} ({example})"
                 return [Finding("earlier-step", summary, symptom=f"{mismatch.step + 1}/{symptom}")]
@@ -107,7 +108,7 @@ class StepStates:
         for step, expected in self._expected_states.items():
             found = run.step_states.get(step)  # None before the run's first fault
             was_controller_down = step in run.injector.missed_steps
-            if found is not None and not was_controller_down and expected.differences(found):
+            if found is not None and not was_controller_down and compare(expected, found, Mode.PLAIN):
                 yield _Mismatch(run, step, expected, found)
 
     def reference_at(self, step: int) -> Reference | None:
@@ -120,8 +121,8 @@ class StepStates:
         if step >= self._last_scenario_step:  # there is nothing to truncate, and the end of the run has been checked already
             self._check_recovery(mismatch, self._full_reference, run)
         elif (reference := self._truncated_reference(step + 1)) is None:
-            self._add_doubt(mismatch, self._full_reference.differences_between(expected, found), NEVER_CONVERGES_REASON)
-        elif reference.matches_except_generated(found):  # the run with faults was the first to reach the right state
+            self._add_doubt(mismatch, compare(expected, found, Mode.PLAIN, self._full_reference), NEVER_CONVERGES_REASON)
+        elif reference.matches(found):  # the run with faults was the first to reach the right state
             self._check_recovery(mismatch, reference, run)
         else:
             truncated_run, violation = self._run_truncated(reference, run.plan)
@@ -138,7 +139,7 @@ class StepStates:
         """
         _, step, expected, found = mismatch
         if not reference.is_comparable(recovered_run):
-            self._add_doubt(mismatch, reference.differences_between(expected, found), SCENARIO_DIVERGED_REASON)
+            self._add_doubt(mismatch, compare(expected, found, Mode.PLAIN, reference), SCENARIO_DIVERGED_REASON)
         elif step in self.steady_states:  # any other state is a passing one, which a correct controller may skip
             hidden = reference.hidden_by_timers(step, expected, found, recovered_run.trace)
             self._add_doubt(mismatch, hidden, TIMER_CHANGES_OBJECT_REASON)
@@ -159,7 +160,7 @@ class StepStates:
         symptom = symptom_of(differences, kinds)
         # A symptom names only the most significant differences, separated by commas. Show one of those.
         example = next(each for each in sorted(differences, key=lambda each: each.name) if symptom_of([each], kinds) in symptom.split(","))
-        return symptom, " ".join(str(example).split())
+        return symptom, example.one_line()
 
     def _make_truncated_reference(self, steps: int) -> Reference | None:
         """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
@@ -176,17 +177,7 @@ class StepStates:
 
 def _differs_in_count(expected: State, found: State) -> bool:
     """Generated names change no count, so this needs no variations."""
-    return sum(each.missing_count for each in expected.differences(found)) != 0
-
-
-def differences_beyond(differences: Sequence[Difference], shown: Sequence[Difference]) -> list[Difference]:
-    """Return the differences without the objects and fields that are in ``shown``."""
-    shown_paths = {each.name: each.paths for each in shown}
-    further = []
-    for difference in differences:
-        if paths := difference.paths - shown_paths.get(difference.name, set()):
-            further.append(difference._replace(fields=[each for each in difference.fields if each[0] in paths]))
-    return further
+    return sum(each.missing_count for each in compare(expected, found, Mode.PLAIN)) != 0
 
 
 def _steps_to_compare(run: Run) -> list[int]:

@@ -25,7 +25,7 @@ def places_of(differences: Sequence[Difference], written_kinds: Container[str]) 
 
     Consequences are left out: the kinds that no controller writes, and the status of an object that differs elsewhere.
     """
-    direct = [each for each in differences if _kind(each) in written_kinds] or differences
+    direct = [each for each in differences if each.kind in written_kinds] or differences
     return [place for each in sorted(direct, key=lambda each: bool(each.fields)) for place in _places(each)]
 
 
@@ -68,18 +68,14 @@ def symptom_of(differences: Sequence[Difference], written_kinds: Container[str])
 
     Missing or extra objects outrank differing fields. After that, the kinds that the controller writes (``written_kinds``) outrank others.
     """
-    ranked = [((bool(each.fields), _kind(each) not in written_kinds), _symptom(each)) for each in differences]
+    ranked = [((bool(each.fields), each.kind not in written_kinds), _symptom(each)) for each in differences]
     best_rank = min(rank for rank, _ in ranked)
     return ",".join(sorted({symptom for rank, symptom in ranked if rank == best_rank})[:SYMPTOMS_MAX])
-
-
-def _kind(difference: Difference) -> str:
-    return difference.name.partition(" ")[0]  # the name begins with the objects' kind
 
 
 def _symptom(difference: Difference) -> str:
     """Return "Kind-missing", "Kind-extra", or the first two levels of a differing field, such as "Deployment.spec.replicas"."""
     if not difference.fields:
-        return f"{_kind(difference)}-{_count_problem(difference)}"
+        return f"{difference.kind}-{_count_problem(difference)}"
     path = min((path for path, _, _ in difference.fields), key=lambda path: path.startswith("metadata"))  # prefer a field outside metadata
-    return ".".join([_kind(difference), *_LIST_KEY.sub("", path).split(".")[:2]])
+    return ".".join([difference.kind, *_LIST_KEY.sub("", path).split(".")[:2]])

@@ -1,17 +1,42 @@
-"""Describes and formats how the objects of two ``explore`` runs differ: one run without faults, and one with injected faults."""
+"""How the objects of two ``explore`` runs differ, and how a report prints that. No verdict depends on the printed form."""
 
 import re
+from collections.abc import Container, Sequence
+from dataclasses import dataclass
 from posixpath import commonprefix
-from typing import NamedTuple
+from typing import Any, NamedTuple, Self
 
 from kubesim.api import meta
 from kubesim.types import Object
 
-FieldChange = tuple[str, str | None, str | None]
+Values = tuple[Any, ...]  # none for an absent field; several for a list of plain values, or for several objects of one name
+PrintedChange = tuple[str, str | None, str | None]
 OBJECT_COUNT = ""  # stands for the path of a field where the number of objects differs
 FIELDS_SHOWN_MAX = 8
 VALUE_CHARS_MAX = 76
 CONTEXT_CHARS = 24  # how much of a long value is shown before the first character that differs
+
+
+@dataclass(frozen=True, repr=False)
+class Placeholder:
+    """Stands for a value of which only a property is compared, as in "<any value>"."""
+
+    text: str
+
+    def __repr__(self) -> str:
+        return self.text
+
+
+class CopyOf(Placeholder):
+    """Stands for the expected value of a field that has to contain another field's generated value."""
+
+
+class FieldChange(NamedTuple):
+    """A field that differs. Its strings are normalized: they have placeholders for generated names, uids, times and addresses."""
+
+    path: str
+    expected: Values
+    found: Values
 
 
 class Difference(NamedTuple):
@@ -21,14 +46,18 @@ class Difference(NamedTuple):
         name: Kind, namespace and name.
         expected: The objects of the run without faults.
         found: Those of the run with faults.
-        fields: The path, the expected value and the found value of each field that differs; None for an absent one. It is empty if the
-            number of objects differs.
+        fields: The fields that differ. It is empty if the number of objects differs.
     """
 
     name: str
     expected: list[Object]
     found: list[Object]
     fields: list[FieldChange]
+
+    @property
+    def kind(self) -> str:
+        """The kind of the objects."""
+        return (self.expected or self.found)[0]["kind"]
 
     @property
     def paths(self) -> set[str]:
@@ -40,20 +69,64 @@ class Difference(NamedTuple):
         """How many fewer objects were found than expected; negative if there are more."""
         return len(self.expected) - len(self.found)
 
-    def reversed(self) -> "Difference":
+    def reversed(self) -> Self:
         """Return the difference with its sides swapped."""
-        return Difference(self.name, self.found, self.expected, [(path, new, old) for path, old, new in self.fields])
+        fields = [FieldChange(path, found, expected) for path, expected, found in self.fields]
+        return self._replace(expected=self.found, found=self.expected, fields=fields)
+
+    def only(self, paths: Container[str]) -> Self:
+        """Return the difference without its other fields."""
+        return self._replace(fields=[each for each in self.fields if each[0] in paths])
+
+    def printed(self) -> "PrintedDifference":
+        """Return the difference as a report has it."""
+        fields: list[Any] = [(path, _printed(expected), _printed(found)) for path, expected, found in self.fields]
+        return PrintedDifference(self.name, self.expected, self.found, fields)
+
+    def one_line(self) -> str:
+        """Return its text on a single line."""
+        return " ".join(str(self).split())
 
     def __str__(self) -> str:
-        if not self.fields:
+        return str(self.printed())
+
+
+class PrintedDifference(Difference):
+    """An entry of ``Violation.differences``. Each of its ``fields`` is a path and two printed values; None for an absent one."""
+
+    __slots__ = ()
+
+    def printed(self) -> Self:
+        """Return the difference itself."""
+        return self
+
+    def __str__(self) -> str:
+        fields: list[Any] = self.fields
+        if not fields:
             names = ", ".join(meta.name_of(obj) for obj in self.found[:5])
             return f"{self.name}: expected {len(self.expected)}, found {len(self.found)}" + (f" ({names})" if len(self.found) > 1 else "")
-        lines = [_field_text(path, old or "nothing", new or "nothing") for path, old, new in _shown_fields(self.fields)]
-        more = [f"  ... {len(self.fields) - len(lines)} more fields"] if len(self.fields) > len(lines) else []
+        lines = [_field_text(path, old or "nothing", new or "nothing") for path, old, new in _shown_fields(fields)]
+        more = [f"  ... {len(fields) - len(lines)} more fields"] if len(fields) > len(lines) else []
         return "\n".join([f"{self.name}:", *lines, *more])
 
 
-def _shown_fields(fields: list[FieldChange]) -> list[FieldChange]:
+def shared(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
+    """Return what differs in the same objects and fields in ``others`` too."""
+    places = {(each.name, path) for each in others for path in each.paths}
+    return [each.only(paths) for each in differences if (paths := {path for path in each.paths if (each.name, path) in places})]
+
+
+def beyond(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
+    """Return the differences without the objects and fields that are in ``others``."""
+    other_paths = {each.name: each.paths for each in others}
+    return [each.only(paths) for each in differences if (paths := each.paths - other_paths.get(each.name, set()))]
+
+
+def _printed(values: Values) -> str | None:
+    return ", ".join(map(repr, values)) or None
+
+
+def _shown_fields(fields: list[PrintedChange]) -> list[PrintedChange]:
     """Choose the fields to print. The later entries of a list give way, so that long ``args`` do not hide a wrong ``image``."""
     paths = [re.sub(r"\[\d+\]$", "", path) for path, _, _ in fields]
     later_entries = {index for index in range(1, len(paths)) if paths[index] == paths[index - 1]}

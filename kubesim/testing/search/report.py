@@ -96,7 +96,7 @@ class Violation(PicklableError, AssertionError):
     def __init__(self, finding: Finding, seed: int, faults: Plan, evidence: ReportData) -> None:
         self.oracle = finding.oracle
         self.summary = finding.summary
-        self.differences = list(finding.differences)
+        self.differences = [each.printed() for each in finding.differences]
         # The identity is the set of wrong objects and fields (``parts``), by which violations are compared, and the name made of them.
         self.identity = identity_of(finding.oracle, finding.places, (finding.former_oracle or finding.oracle, finding.symptom), faults)
         self.name = self.identity.name

@@ -4,6 +4,7 @@ from collections import Counter
 
 from kubesim import Cluster
 from kubesim.observe.stalled_rollouts import ANOTHER_SCALING
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.state import VOLATILE_FIELDS, State
 from kubesim.testing.exploration.trace import Trace
@@ -52,7 +53,7 @@ class Outcome:
         cluster.apiserver.audit.append(lambda now_ns, *write: self._trace.on_write(*write))
 
     def differences(self, other):
-        return [str(each) for each in self._state().differences(other._state())]
+        return [str(each) for each in compare(self._state(), other._state(), Mode.PLAIN)]
 
     def creation_counts(self):
         """Return how many objects of each resource and name prefix were ever created."""

@@ -201,8 +201,10 @@ class ActorChecker:
 def _compare(run: DisturbedRun, reference: Reference, state: State) -> Finding | None:
     """Return a finding if a state is wrong. If it is only different, warn."""
     differences = reference.lasting_differences(state)
-    finding = run.wrong_state(differences, reference, state)
-    if differences and finding is None:
+    if not differences:
+        return None
+    finding = run.wrong_state(reference, state)
+    if finding is None:
         run.warn_of_difference(differences[0])
     return finding
 

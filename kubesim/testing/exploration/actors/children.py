@@ -17,13 +17,12 @@ from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.testing.exploration import fields, oracles, symptoms
 from kubesim.testing.exploration.actors.disturbed_run import ACTOR, DisturbedRun
-from kubesim.testing.exploration.actors.repairs import wrong_after_repair
 from kubesim.testing.exploration.candidates import LONG_FAULT_SECONDS
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, Write, display_name
-from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.plan import DELETE_CHILD, EARLY, EDIT_CHILD, Injection, Plan
 from kubesim.testing.search.report import MISSING_WATCH, Finding
 from kubesim.types import Object
@@ -218,13 +217,13 @@ class ChildRun(DisturbedRun):
         """Whether the controller has left the child as the actor did, with nothing else wrong in its response."""
         return self.is_reached and not self.is_undone and self.response is None
 
-    def wrong_state(self, differences: list[Difference], reference: Reference, state: State) -> Finding | None:
+    def wrong_state(self, reference: Reference, state: State) -> Finding | None:
         """After the repair of a deleted child, the objects must be as in the run without faults."""
         if not self._is_deletion:  # a correct controller may have used the edited value
             return None
         child_name = reference.name_of(self.first_state, self.first_child)
         original = self.trace.creations[meta.uid_of(self.first_child)].obj
-        wrong = wrong_after_repair(differences, child_name, original, state)
+        wrong = compare(reference.state_an_hour_later, state, Mode.ACTOR, reference, child_name=child_name, first_child=original)
         return self.state_finding("after the repair of a deleted child, the state differs from that of the run without faults", wrong)
 
     def excuses(self, failure: Finding) -> bool:

@@ -14,6 +14,7 @@ from kubesim.hosting.threads import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.testing.convergence import converge
 from kubesim.testing.exploration import oracles, script, symptoms
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run, StopScenario
 from kubesim.testing.exploration.state import State
@@ -118,8 +119,8 @@ class DisturbedRun(Run):
         """Whether a correct controller may fail in this way, in the step of the fault."""
         return False
 
-    def wrong_state(self, differences: list[Difference], reference: Reference, state: State) -> Finding | None:
-        """Return a finding if no correct controller leaves these differences between ``reference`` and ``state`` after this fault."""
+    def wrong_state(self, reference: Reference, state: State) -> Finding | None:
+        """Return a finding if no correct controller leaves ``state`` after this fault. It differs from that of ``reference``."""
         return None
 
     def state_finding(self, summary: str, differences: list[Difference]) -> Finding | None:
@@ -133,8 +134,7 @@ class DisturbedRun(Run):
 
     def warn_of_difference(self, difference: Difference) -> None:
         """Report a difference that may be intended."""
-        example = " ".join(str(difference).split())
-        self.warn(Finding("differs", example, symptom=symptoms.symptom_of([difference], ())))
+        self.warn(Finding("differs", difference.one_line(), symptom=symptoms.symptom_of([difference], ())))
 
     def _has_checked_too_early(self) -> bool:
         return False  # the scenario checks nothing after the fault
@@ -194,8 +194,7 @@ class DisturbedRun(Run):
         return bool(condition())
 
     def _matches(self, expected: State) -> bool:
-        state = self.state()
-        return not expected.differences(state) or not self._reference.differences_between(expected, state)
+        return not compare(expected, self.state(), Mode.PLAIN, self._reference)
 
     def _compare(self) -> None:
         """Keep a snapshot unless the objects are as after this step without faults."""

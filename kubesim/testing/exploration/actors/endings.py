@@ -29,14 +29,13 @@ from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration import frameworks, oracles
 from kubesim.testing.exploration.actors.disturbed_run import ACTOR, DisturbedRun
-from kubesim.testing.exploration.actors.repairs import lost_objects
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.points import FaultPoint
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.state import CRD_RESOURCE, State
-from kubesim.testing.exploration.step_states import differences_beyond
 from kubesim.testing.exploration.trace import Trace, Write, display_name
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, beyond
 from kubesim.testing.search.plan import CONCURRENT_DELETE, DELETE_PARENT, FOREGROUND, GRACEFUL_RESTART, ORPHAN, Injection, Plan
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -165,9 +164,10 @@ class GracefulRestart(_Ending):
         self.converge(partial(self.injector.restart, program.name))
         self._compare()
 
-    def wrong_state(self, differences: list[Difference], reference: Reference, state: State) -> Finding | None:
+    def wrong_state(self, reference: Reference, state: State) -> Finding | None:
         """No object may be lost."""
-        return self.state_finding("an object is lost when the program is stopped gracefully and started again", lost_objects(differences))
+        lost = compare(reference.state_an_hour_later, state, Mode.ACTOR, reference)
+        return self.state_finding("an object is lost when the program is stopped gracefully and started again", lost)
 
 
 class ConcurrentDelete(_Ending):
@@ -226,8 +226,8 @@ class ConcurrentDelete(_Ending):
     def differences(self) -> list[Difference]:
         """Return how the other objects differ from those after this step without faults."""
         state = self.state()
-        differences = self._reference.differences_between(self._fault_free.step_states[self.fault_step], state)
-        return [each for each in differences if each.name != self._reference.name_of(state, self._victim)]
+        victim = self._reference.name_of(state, self._victim)
+        return compare(self._fault_free.step_states[self.fault_step], state, Mode.PLAIN, self._reference, subject=victim)
 
     def has_written_since(self, differences: list[Difference]) -> bool:
         """Whether the controller has written one of these objects since the deletion, as it does to report that it gives up."""
@@ -257,7 +257,7 @@ def run_concurrent_delete(fault_free: Run, reference: Reference, point: FaultPoi
         if not calm.is_comparable or calm.failure:
             return run
         # ``undone`` is the work that was not done: the objects and fields that differ only in the run with the race.
-        undone = differences_beyond(run.differences(), calm.differences())
+        undone = beyond(run.differences(), calm.differences())
         if not undone:
             return run
         has_given_up = has_given_up or run.has_written_since(undone)

@@ -2,7 +2,7 @@
 
 A *sample* is a custom resource that the scenario applies. Its *body* is what a user edits: all but its type, metadata and status.
 ``samples.py`` finds the samples, ``drawing.py`` draws edits from their schemas, ``comparison.py`` makes the runs for one edit,
-``results.py`` judges them by the rules of ``differences.py``, and ``checker.py`` offers all edits to the search. No fault is injected.
+``results.py`` decides which show a bug, and ``checker.py`` offers all edits to the search. No fault is injected.
 
 The search also varies the history of each object of the scenario: ``histories.py`` lists the histories, and ``history_comparison.py``
 checks each in a run of ``history_run.py``.

@@ -31,7 +31,6 @@ from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import MINUTE
 from kubesim.testing.exploration import oracles, symptoms, trace
 from kubesim.testing.exploration.edits.crashes import MISSING_VALUE, crash_in
-from kubesim.testing.exploration.edits.differences import shared, significant, without_copies, without_history
 from kubesim.testing.exploration.edits.results import (
     COMPARED,
     IMMUTABLE,
@@ -44,14 +43,14 @@ from kubesim.testing.exploration.edits.results import (
 )
 from kubesim.testing.exploration.edits.samples import Edit, Input, Samples
 from kubesim.testing.exploration.edits.side_failures import SideFailure, failures_in, not_among
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.fields import flatten
 from kubesim.testing.exploration.health import reported_trouble
-from kubesim.testing.exploration.kept_defaults import without_kept_defaults
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.health import EXPANSION_HINT
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, shared
 from kubesim.testing.search.plan import DELETION
 from kubesim.testing.search.report import Finding, ReportData
 from kubesim.types import Object
@@ -312,7 +311,7 @@ def _failed(run: Run, edit: Edit, failure: Finding, goal: NewCluster, clusters: 
     if _is_switched_off(edit.sample, goal, clusters):
         return result
     states = goal.reference.state, run.state()
-    differences = without_copies(clusters.before.reference.differences_between(*states))
+    differences = compare(*states, Mode.REMAINS, clusters.before.reference)
     return result._replace(differences=differences, states=states)
 
 
@@ -338,8 +337,8 @@ def _compared(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
     reference = clusters.before.reference
     expected = goal.reference.state
     state = run.state()
-    differences = without_copies(reference.differences_between(expected, state)) if expected.differences(state) else []
-    wrong = without_kept_defaults(significant(differences, edit.sample.display_name), expected, state)
+    differences = compare(expected, state, Mode.REMAINS, reference)
+    wrong = compare(expected, state, Mode.EDIT, reference, subject=edit.sample.display_name)
     may_resync = _may_resync(reference)
     if wrong and (may_resync or run.setup.awaits_timers):
         earlier_write_count = len(run.trace.controller_writes)
@@ -349,7 +348,7 @@ def _compared(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
         if has_late_update and failure and failure.oracle != "convergence":  # periodic work may keep a correct operator busy
             return _failed(run, edit, failure, goal, clusters)
         if has_late_update or may_resync:
-            differences = shared(differences, reference.differences_between(expected, run.state()))  # those that remain after the hour
+            differences = shared(differences, compare(expected, run.state(), Mode.PLAIN, reference))  # those that remain
     # An operator's last error is in ``last_trouble``. A reconcile function has no log, so its last exception is shown.
     last_error = "" if any(each.log for each in run.controllers) else run.cluster.supervisor.errors()
     report = ReportData([], last_error, {}, 0, last_trouble=run.health.last_trouble())
@@ -369,45 +368,38 @@ def _try_edit_and_deletion(run: Run, edit: Edit, clusters: NewClusters) -> list[
     before, after, absent = clusters
     results = [_try_edit(run, edit, after, clusters)]
     if run.finding is None and after.written - before.written:
-        deletion = _try_deletion(run, edit, absent, excused=before.written)  # the edit may ask for the earlier children to be kept
+        deletion = _try_deletion(run, edit, absent, kept=before.written)  # the edit may ask for the earlier children to be kept
         if deletion.finding:
             results.append(deletion)
     return results
 
 
-def _try_deletion(run: Run, edit: Edit, absent: NewCluster, excused: Container[str] = ()) -> EditResult:
-    """Delete the sample, and look for what it leaves behind. ``excused`` are the names of the objects that may remain."""
+def _try_deletion(run: Run, edit: Edit, absent: NewCluster, kept: Container[str] = ()) -> EditResult:
+    """Delete the sample, and look for what it leaves behind. ``kept`` are the names of the objects that may remain."""
     resource, namespace, name = edit.sample.key
     try:
         run.cluster.delete(resource, name, namespace)
     except ApiError as error:
         return EditResult(SKIPPED, edit, reason=str(error))
     _failure_in(run, run.converge)
-    if run.finding is None and _find_leftovers(run.state(), absent, excused):
+    if run.finding is None and _find_leftovers(run.state(), absent, kept):
         _failure_in(run, run.run_extra_hour)
     deletion = edit._replace(field="", before=edit.after)  # a report then creates the sample with the body that it had when deleted
-    finding = _find_leftovers(run.state(), absent, excused) or run.finding
+    finding = _find_leftovers(run.state(), absent, kept) or run.finding
     if finding and finding.oracle == "leak":
         finding = finding._replace(omission=omitted_deletion(finding.differences, run.state(), edit))
     return EditResult(COMPARED, deletion, run.report_data(), finding=finding)
 
 
-def _find_leftovers(state: State, absent: NewCluster, excused: Container[str]) -> Finding | None:
+def _find_leftovers(state: State, absent: NewCluster, kept: Container[str]) -> Finding | None:
     """Find the objects that are stuck terminating, or else those without an owner that the cluster ``absent`` does not have."""
     if stuck := oracles.combined(oracles.find_stuck(state)):
         return stuck
-    differences = without_history(absent.reference.differences_between(absent.reference.state, state))
-    extra = [each for each in differences if each.missing_count < 0 and each.name not in excused]
-    leaked = [each for each in extra if not all(map(_is_collectable, each.found))]
+    leaked = compare(absent.reference.state, state, Mode.DELETION, absent.reference, kept=kept)
     if absent.problem or not leaked:  # if the operator fails without the sample, that cluster is no standard to compare with
         return None
     summary = "the deletion of the sample leaves objects that were made for it"
     return Finding("leak", summary, leaked, places=symptoms.edit_places(leaked, ()))
-
-
-def _is_collectable(obj: Object) -> bool:
-    """Whether the garbage collector deletes an object with its owner. It never deletes a cluster-scoped one for a namespaced owner."""
-    return bool(meta.owner_references_of(obj) and meta.namespace_of(obj))
 
 
 def _unready_count(state: State) -> int:

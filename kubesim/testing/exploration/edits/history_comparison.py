@@ -26,16 +26,16 @@ from typing import Any
 from kubesim.api import meta
 from kubesim.testing.exploration import oracles
 from kubesim.testing.exploration.edits.definitions import SampleDefinition
-from kubesim.testing.exploration.edits.differences import beyond_history, shared
 from kubesim.testing.exploration.edits.histories import History, is_setup
 from kubesim.testing.exploration.edits.history_run import FailedHistory, HistoryRun, SkippedHistory
 from kubesim.testing.exploration.edits.samples import Input, Samples, body_of
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.fields import flatten
 from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Setup
 from kubesim.testing.exploration.state import State
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, shared
 from kubesim.testing.search.plan import CREATED_LAST, DELETED_FIRST, LONG_NAME, RECREATED
 from kubesim.testing.search.report import Finding
 from kubesim.workload.manifests import Item
@@ -207,8 +207,12 @@ def _require_single_write(subject: Input, usual: State) -> None:
 
 def _differences(state: State, usual: Reference) -> list[Difference]:
     """Return how a state differs from the usual one, apart from random values and from what may depend on the history."""
+
+    def wrong(variations: Reference | None) -> list[Difference]:
+        return compare(usual.state, state, Mode.HISTORY, variations) or compare(usual.state, state, Mode.READINESS, variations)
+
     # The first comparison is cheap. The second may take further runs, which show the random values.
-    return beyond_history(usual.state.differences(state)) and beyond_history(usual.differences_between(usual.state, state))
+    return wrong(None) and wrong(usual)
 
 
 def _settled_state(run: HistoryRun, usual: Reference) -> State:

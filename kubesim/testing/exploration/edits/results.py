@@ -11,13 +11,13 @@ from typing import NamedTuple
 
 from kubesim.api import meta
 from kubesim.testing.exploration import symptoms
-from kubesim.testing.exploration.edits.differences import is_old_job, may_be_generated, shared, significant, without_history
 from kubesim.testing.exploration.edits.samples import Edit
-from kubesim.testing.exploration.kept_defaults import without_kept_defaults
+from kubesim.testing.exploration.exemptions.edits import is_old_job
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.state import State
 from kubesim.testing.health import EXPANSION_HINT
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import Difference, shared
 from kubesim.testing.search.report import Finding, ReportData
 
 # The outcomes of an edit.
@@ -93,14 +93,11 @@ class EditResult(NamedTuple):
         return self.outcome == COMPARED and self.finding is None and not self.differences
 
     def explains(self, differences: Sequence[Difference]) -> bool:
-        """Whether a run with faults is right although it has these ``differences`` from the run without faults.
+        """Whether a run with faults is right although its children have these ``differences`` from the run without faults.
 
         It is right if the fault has made the operator apply an edit that it otherwise ignores, so that it ends as the new cluster does.
         """
-        # Say that an edit from 1 to 3 replicas is ignored. Then ``self.differences`` expects 3 and finds 1, while ``differences`` expects 1
-        # and finds 3. So reverse the latter. Each of them must be in an object and a field that ``self.differences`` has too.
-        undone = without_history([each.reversed() for each in differences])
-        return bool(undone) and shared(undone, self.differences) == undone
+        return bool(differences) and shared(differences, self.differences) == differences
 
 
 def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds: set[str]) -> EditResult:
@@ -111,8 +108,8 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     """
     before, after, _ = clusters
     # The effects of the edit are how the children differ between the two new clusters.
-    changes = without_history(before.reference.differences_between(before.reference.state, after.reference.state))
-    effects = [each for each in changes if each.name != results[0].edit.sample.display_name]
+    sample_name = results[0].edit.sample.display_name
+    effects = compare(before.reference.state, after.reference.state, Mode.EFFECT, before.reference, subject=sample_name)
     written_kinds = {name.partition(" ")[0] for name in after.written | before.written}
     # A Job is usually a step of the setup, such as a restore, and rightly stays as it was before the edit. But if the operator has no
     # long-running workload, and the edit affects only Jobs, then they are its real work.
@@ -121,7 +118,7 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     # Each candidate for the report has at most one finding. So a result with both a failure and wrong objects gives two candidates.
     candidates = []
     for result in results:
-        bugs = _bugs_in(result, after, are_jobs_the_work)
+        bugs = _bugs_in(result, clusters, are_jobs_the_work)
         if result.finding is not None:  # a failure takes precedence over the differences, which it may have caused
             candidates.append(result._replace(differences=()))
         if bugs:
@@ -138,18 +135,22 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     return best._replace(outcome=WITHOUT_EFFECT)
 
 
-def _bugs_in(result: EditResult, after: NewCluster, are_jobs_the_work: bool) -> list[Difference]:
-    """Return the differences of a result, without those that only show history, a kept default, an old Job, or a random value."""
-    bugs = significant(result.differences, result.edit.sample.display_name)
-    if bugs:
-        bugs = without_kept_defaults(bugs, *result.states)
-    if not are_jobs_the_work:
-        bugs = [each for each in bugs if not is_old_job(each)]
-    # The new body may add generated values, as when it turns on a random password. Only the reference of ``after`` knows those. Asking
-    # it takes a further run, so do that only if such a value could explain a difference.
-    if any(may_be_generated(each, result.edit.after) for each in bugs):
-        return shared(bugs, after.reference.differences_between(*result.states))
-    return bugs
+def _bugs_in(result: EditResult, clusters: NewClusters, are_jobs_the_work: bool) -> list[Difference]:
+    """Return those differences of a result that are not exempt."""
+    if not result.differences:
+        return []
+    expected, found = result.states
+    return compare(
+        expected,
+        found,
+        Mode.EDIT,
+        clusters.before.reference,
+        subject=result.edit.sample.display_name,
+        remaining=result.differences,
+        keeps_jobs=not are_jobs_the_work,
+        new_body=result.edit.after,
+        new_variations=clusters.after.reference,
+    )
 
 
 def _finding_of(bugs: list[Difference], result: EditResult, written_kinds: set[str], sample_kinds: set[str]) -> Finding:

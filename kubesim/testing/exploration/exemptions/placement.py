@@ -1,16 +1,16 @@
-"""Ignores the differences between two runs that arise only because the scheduler chose other nodes.
+"""The rule of ``table.py`` for the name or address of a Pod's node, which a controller may copy into an object.
 
-A controller may copy the name or address of a Pod's node into an object, and after a fault that Pod may be on another node. A stale copy
-is still a difference: if it names the node of an existing Pod in the run without faults, it must do so in the run with faults too.
+If such a copy names the node of an existing Pod in the expected state, it must do so in the found state too. Otherwise it is stale.
 """
 
 import re
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from kubesim.api import meta
-from kubesim.testing.search.difference import FieldChange
-from kubesim.types import Object
+from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.state import State
+from kubesim.testing.search.difference import Difference, FieldChange, Values
 
 _WORD = re.compile(r"[\w-]+(?:\.[\w-]+)*")  # such as a host name or an IPv4 address
 
@@ -22,20 +22,27 @@ class Placement(NamedTuple):
     now: set[str]  # of the nodes of those Pods that still exist
 
 
-def placement_of(nodes: Iterable[Object], scheduled: Mapping[str, str], existing: Container[str]) -> Placement:
-    """Return the placement of a run. ``scheduled`` has the node of each Pod by uid, and ``existing`` the uids of all objects."""
+def without_other_nodes(differences: list[Difference], comparison: Comparison) -> list[Difference]:
+    """Leave out the fields that the scheduler's choice of nodes explains."""
+    expected, found = map(_placement_of, (comparison.expected, comparison.found))
+    changes = (each._replace(fields=without_placement(each.fields, expected, found)) for each in differences)
+    return [each for each in changes if each.fields or each.missing_count]
+
+
+def _placement_of(state: State) -> Placement:
+    nodes = state.objects["nodes"]
     addresses = {meta.name_of(node): [each["address"] for each in node.get("status", {}).get("addresses", ())] for node in nodes}
     placement = Placement(set(), set())
-    for uid, node in scheduled.items():
+    for uid, node in state.scheduled.items():
         name_and_addresses = (node, *addresses.get(node, ()))
         placement.ever.update(name_and_addresses)
-        if uid in existing:
+        if uid in state.objects_by_uid:
             placement.now.update(name_and_addresses)
     return placement
 
 
 def without_placement(changes: list[FieldChange], expected: Placement, found: Placement) -> list[FieldChange]:
-    """Return the changes (path, expected value, found value) of one object that the choice of nodes does not explain.
+    """Return the changes of one object that the choice of nodes does not explain.
 
     On each side, take the fields that name a node, and put "<node>" in its place. If both sides then have the same fields, those are
     explained. Otherwise no change is.
@@ -49,17 +56,17 @@ def without_placement(changes: list[FieldChange], expected: Placement, found: Pl
     if sorted(expected_texts.values()) != sorted(found_texts.values()):
         return changes
     paths_without_node = (expected_values.keys() - expected_texts) | (found_values.keys() - found_texts)
-    return [(path, old, new) for path, old, new in changes if path in paths_without_node]
+    return [each for each in changes if each.path in paths_without_node]
 
 
-def _node_fields(values: Mapping[str, str], nodes: set[str]) -> dict[str, str]:
+def _node_fields(fields: Mapping[str, Values], nodes: set[str]) -> dict[str, str]:
     """Return by path the fields that name one of ``nodes``, each as the text "path value" with "<node>" in place of the node.
 
     The path is searched too, since a node may be the key of a map.
     """
     texts = {}
-    for path, value in values.items():
-        text = f"{path} {value}"
+    for path, values in fields.items():
+        text = " ".join(map(str, (path, *values)))
         words = {*_WORD.findall(text), *re.split(r"[.\[\]]", path)}
         if named_nodes := sorted(words & nodes, key=len, reverse=True):  # the longest first, so that node-1 does not match in node-10
             texts[path] = re.sub("|".join(map(re.escape, named_nodes)), "<node>", text)

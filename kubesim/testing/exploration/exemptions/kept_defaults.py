@@ -1,18 +1,15 @@
-"""Recognise the differences between two runs that only show a default which the apiserver has kept.
+"""The rule of ``table.py`` for a default that the apiserver has kept, and that the controller has never chosen.
 
-For example, a container that is created with the tag ``latest`` gets ``imagePullPolicy: Always``. That stays when a controller patches
-the tag, although a new container would get ``IfNotPresent``. The controller has chosen neither value.
-
-A default that copies another field is not excused. A ``targetPort`` that stays after ``port`` has changed sends traffic to the old port.
+A default that copies another field is not exempt. A ``targetPort`` that stays after ``port`` has changed sends traffic to the old port.
 Nor is a default in a custom resource. Those are constants, so one differs only if the controller has left the object around it in place.
 """
 
 import re
-from collections.abc import Sequence
 
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
-from kubesim.testing.exploration.state import CRD_RESOURCE, State
+from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.state import CRD_RESOURCE
 from kubesim.testing.exploration.trace import Trace, Write
 from kubesim.testing.search.difference import Difference
 from kubesim.types import Object
@@ -23,23 +20,17 @@ _ANY_ENTRY = r"\[[^]]*\]"
 _COPIED_FIELD = re.compile(r"\.(?:targetPort|hostPort)$|\.resources\.(?:requests|limits)\.|^spec\.limits\[|^spec\.policyTypes")
 
 
-def without_kept_defaults(differences: Sequence[Difference], expected: State, found: State) -> list[Difference]:
-    """Leave out the objects that differ only in defaults. Any other keeps all its fields, since a finding is named after them."""
-    return [each for each in differences if _is_custom(each, found) or not _has_only_defaults(each, expected.trace, found.trace)]
-
-
-def _is_custom(difference: Difference, state: State) -> bool:
-    custom_groups = {each["spec"]["group"] for each in state.objects[CRD_RESOURCE]}
-    return any(obj["apiVersion"].rpartition("/")[0] in custom_groups for obj in difference.found)
-
-
-def _has_only_defaults(difference: Difference, expected_trace: Trace, found_trace: Trace) -> bool:
-    for path, expected_value, _ in difference.fields:
+def has_only_defaults(difference: Difference, comparison: Comparison) -> bool:
+    """Whether an object differs only in defaults. Any other keeps all its fields, since a finding is named after them."""
+    custom_groups = {each["spec"]["group"] for each in comparison.found.objects[CRD_RESOURCE]}
+    if any(obj["apiVersion"].rpartition("/")[0] in custom_groups for obj in difference.found):
+        return False
+    for path, expected, _ in difference.fields:
         if not path.startswith("spec.") or _COPIED_FIELD.search(path):
             return False
-        if not all(_is_default(obj, path, found_trace) for obj in difference.found):
+        if not all(_is_default(obj, path, comparison.found.trace) for obj in difference.found):
             return False
-        if expected_value is not None and not all(_is_default(obj, path, expected_trace) for obj in difference.expected):
+        if expected and not all(_is_default(obj, path, comparison.expected.trace) for obj in difference.expected):
             return False
     return bool(difference.fields)
 

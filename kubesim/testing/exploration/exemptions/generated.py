@@ -17,21 +17,16 @@ from itertools import permutations
 from posixpath import commonprefix
 
 from kubesim.api import meta
-from kubesim.testing.exploration.normalizer import NamePattern
+from kubesim.testing.exploration.exemptions.table import Mode, compare
+from kubesim.testing.exploration.normalizer import COPY_CHARS_MIN, TIME_LIKE, NamePattern
 from kubesim.testing.exploration.state import Mask, ObjectField, State
-from kubesim.testing.search.difference import Difference
-
-COPY_OF = "a copy of"  # begins the expected value of a copy that differs from its source
-COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
-# Matches a Unix time, a date such as 2024-01-31, or a time of day.
-TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
+from kubesim.testing.search.difference import CopyOf, Difference, FieldChange
 
 
 class GeneratedValues:
     """The random names and values of a scenario. Comparisons ignore them, but check that a copied value still equals its source.
 
-    ``reference`` and ``variations`` are the end states of those runs. ``State.differences`` compares two states, and ``State.values``
-    reads one field. Both name an object as in "Secret default/db-*", with a wildcard for a generated part.
+    ``reference`` and ``variations`` are the end states of those runs. An object is named as in "Secret default/db-*".
     """
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
@@ -57,7 +52,7 @@ class GeneratedValues:
     def differences(self, reference: State, state: State) -> list[Difference]:
         """How ``state`` differs from a state without faults, beyond what is generated."""
         reference, state = map(self.with_name_patterns, (reference, state))
-        return reference.differences(state, self._mask) or list(self._broken_copies(reference, state))
+        return compare(reference, state, Mode.PLAIN, mask=self._mask) or list(self._broken_copies(reference, state))
 
     def with_name_patterns(self, state: State) -> State:
         """Return ``state`` with the names that ``differences`` uses for its objects."""
@@ -74,10 +69,10 @@ class GeneratedValues:
             # Two fields with equal values are copies of each other. Report such a pair only once.
             if found and not _is_copied(originals, found) and not {source, copy} <= reported:
                 reported |= {source, copy}
-                found_text = ", ".join(value for _, value in state.values(*copy))
-                field = copy_path, f"{COPY_OF} {source_path} of {source_name}", found_text  # the path, what is expected, what is found
+                expected_value = CopyOf(f"a copy of {source_path} of {source_name}")
+                change = FieldChange(copy_path, (expected_value,), tuple(value for _, value in state.values(*copy)))
                 expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
-                yield Difference(copy_name, expected_objects, found_objects, [field])
+                yield Difference(copy_name, expected_objects, found_objects, [change])
 
 
 def _generated_fields(reference: State, *variations: State) -> Mask:
@@ -85,9 +80,9 @@ def _generated_fields(reference: State, *variations: State) -> Mask:
     changed = set()
     sometimes_unset = set()
     for state in variations:
-        for difference in reference.differences(state):
+        for difference in compare(reference, state, Mode.PLAIN):
             for path, old, new in difference.fields:
-                if old and new:  # each is the text of a value, or None if that run lacks the field
+                if old and new:
                     changed.add((difference.name, path))
                 else:
                     sometimes_unset.add((difference.name, path))
@@ -115,8 +110,8 @@ def _is_copied(originals: list[str], copies: list[str]) -> bool:
 
 
 def _values(state: State, field: ObjectField) -> list[str]:
-    """Return the values of a field in all objects of that name, without the quotes in which a ``State`` shows strings."""
-    return [value.strip("'\"") for _, value in state.values(*field)]
+    """Return the values of a field in all objects of that name, as strings."""
+    return [str(value) for _, value in state.values(*field)]
 
 
 def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePattern, ...]:

@@ -1,28 +1,57 @@
-"""Excuse what a run with faults lacks only because its controller never saw a state of the scenario (the user's test).
+"""The rules of ``table.py`` for a scenario that has gone on while a fault kept the controller down or at work.
 
-For example, the scenario creates an object and deletes it again while a fault keeps the controller down. The controller never sees the
-object, so it rightly creates nothing for it, and leaves no record of it on another object.
-
-A *step* is one ``run_*`` call of the scenario. ``reference`` is the record of the writes of the run without faults. A ``Difference`` has
-the objects of one name: ``expected`` from that run, and ``found`` from the run with faults.
+For example, the scenario creates an object and deletes it again. The controller never sees the object, so it rightly creates nothing for
+it, and leaves no record of it on another object. ``reference`` is the record of the writes of the run without faults.
 """
 
 from collections.abc import Iterator
 
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
-from kubesim.testing.exploration.run import Run
-from kubesim.testing.exploration.trace import Trace, display_name
+from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.trace import Trace, Write, display_name
 from kubesim.testing.search.difference import OBJECT_COUNT, Difference
+from kubesim.testing.search.plan import EARLY_CHANGE
+from kubesim.testing.search.report import Finding
 from kubesim.types import Object
 
 Fields = set[tuple[str, object]]  # paths with their values; an object's existence counts as the field ``OBJECT_COUNT``
 
 
-def is_missing_due_to_skipped_step(difference: Difference, reference: Trace, run: Run) -> bool:
-    """Whether objects are missing, and at least as many were created without faults in steps that the controller of ``run`` skipped."""
-    if not run.scenario_ran_ahead:  # the scenario never went on while the controller was down or recovering
+def without_overwritten_edits(differences: list[Difference], comparison: Comparison) -> list[Difference]:
+    """Drop the differences of a run in which a controller, still at work, has set its own fields again after an early edit, and warn.
+
+    Its own fields are the labels and annotations of an object that it has made, and what that object had before the edit.
+    """
+    run = comparison.run
+    if run is None or not any(each.kind == EARLY_CHANGE for each in run.plan):
+        return differences
+    own_uids = {each.uid for each in run.trace.controller_creations}
+    edits = {each.uid: each for each in run.trace.scenario_writes if each.step == run.injector.missed_steps.stop and each.uid in own_uids}
+    for difference in differences:
+        for obj in difference.found:
+            edit = edits.get(meta.uid_of(obj))
+            if edit is not None and (paths := sorted(difference.paths & _reset_paths(edit, obj, run.setup.ignore))):
+                summary = f"an edit of {paths[0]} of {difference.name} is kept, but is overwritten if it comes early"
+                run.warnings.append(Finding("overwrites", summary, symptom=f"{obj['kind']}.{paths[0]}"))
+                return []  # the other differences may follow from it
+    return differences
+
+
+def _reset_paths(edit: Write, obj: Object, ignore: Ignore) -> set[str]:
+    """Return the controller's own fields that an edit has changed, and that ``obj`` no longer has as edited."""
+    before, edited, now = (dict(ignore.fields(each)) for each in (edit.previous or edit.obj, edit.obj, obj))
+    own = {*before, *(path for path in edited if path.startswith(("metadata.labels.", "metadata.annotations.")))}
+    return {path for path in own if edited.get(path) not in (before.get(path), now.get(path))}
+
+
+def is_missing_due_to_skipped_step(difference: Difference, comparison: Comparison) -> bool:
+    """Whether objects are missing, and at least as many were created without faults in steps that the controller has skipped."""
+    run = comparison.run
+    if run is None or not run.scenario_ran_ahead:
         return False
+    reference = comparison.expected.trace
     skipped_steps = _steps_before_finalizer(reference, run.trace)
     down_steps = run.injector.missed_steps  # a range, whose ``stop`` is the step in which the controller is back
     if not _only_adds_objects(reference, down_steps.stop):
@@ -31,15 +60,17 @@ def is_missing_due_to_skipped_step(difference: Difference, reference: Trace, run
     return 0 < difference.missing_count <= sum(creation.step in skipped_steps for creation in creations)
 
 
-def lacks_work_of_skipped_step(difference: Difference, reference: Trace, run: Run) -> bool:
+def lacks_work_of_skipped_step(difference: Difference, comparison: Comparison) -> bool:
     """Whether an object only lacks the controller's work for another object, which was deleted before the controller got to it.
 
     For example, an Expiry is deleted before its timer has removed a ConfigMap. If the controller has itself made the ConfigMap or set the
-    field that differs, nothing is excused: the controller has to clean up after itself.
+    field that differs, nothing is exempt: the controller has to clean up after itself.
     """
-    down_steps = run.injector.missed_steps
-    if not down_steps or len(difference.found) != 1 or difference.missing_count > 0:
+    run = comparison.run
+    if run is None or not run.injector.missed_steps or len(difference.found) != 1 or difference.missing_count > 0:
         return False
+    down_steps = run.injector.missed_steps
+    reference = comparison.expected.trace
     changed = {display_name(each.obj) for each in reference.scenario_writes if each.step in down_steps}
     deleted = {display_name(each.obj) for each in reference.scenario_writes if (each.step, each.verb) == (down_steps.stop, "delete")}
     name = display_name((difference.expected or difference.found)[0])

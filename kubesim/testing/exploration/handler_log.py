@@ -1,11 +1,4 @@
-"""Excuse what kopf has stored of a handler that it rightly called in one run of ``explore``, and not or otherwise in another.
-
-kopf stores what a handler returns in ``status.<handler>``. Which handlers it calls depends on timing: a resume handler runs only after a
-restart, and an edit that comes before the end of the creation calls no update handler. The result of a handler that was called for the same
-changes in both runs is still compared.
-
-The calls are read from kopf's log, so that this also works for an operator that runs as a process.
-"""
+"""Record the handlers that kopf calls in a run. They are read from kopf's log, so that this also works for a process."""
 
 import re
 from collections import defaultdict
@@ -13,10 +6,8 @@ from typing import NamedTuple
 
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
-from kubesim.testing.search.difference import FieldChange
 from kubesim.types import Object
 
-UPDATING = "Updating"
 _LINE = re.compile(r"(?:\[(?P<key>[^]\s]+)\] )?(?:Handler '(?P<handler>[^']+)' (?:succeeded|failed)|(?P<cause>[A-Z]\w+) is processed:)")
 
 
@@ -73,34 +64,3 @@ class HandlerLog:
     def history(self) -> HandlerHistory:
         """Return the calls so far."""
         return HandlerHistory(frozenset(self._calls), dict(self._writers))
-
-
-def without_handler_results(
-    changes: list[FieldChange], objects: tuple[Object, Object], histories: tuple[HandlerHistory, HandlerHistory]
-) -> list[FieldChange]:
-    """Drop the differences between two runs' versions of an object that only show which handlers kopf has called."""
-    calls = [history.calls_for(obj) for obj, history in zip(objects, histories)]
-    handlers = {each.handler for each in calls[0] ^ calls[1]}
-    if not handlers:
-        return changes
-
-    def is_from_optional_handler(change: FieldChange, side: int) -> bool:
-        """Whether a handler that only this side has called set the field with ``patch.status``. A resume handler may only add fields."""
-        path, *values = change
-        other = 1 - side
-        handler = histories[side].writers.get((meta.key_of(objects[side]), path))
-        if any(each.handler == handler for each in calls[other]):
-            return False
-        causes = {each.cause for each in calls[side] if each.handler == handler}
-        return bool(causes) and (values[other] is None or causes == {UPDATING})
-
-    unexplained = (each for each in changes if not _is_stored_by_kopf(each, handlers))
-    return [each for each in unexplained if not is_from_optional_handler(each, 0) and not is_from_optional_handler(each, 1)]
-
-
-def _is_stored_by_kopf(change: FieldChange, handlers: set[str]) -> bool:
-    """Whether a field is the result of one of these handlers, or a record of progress, which kopf leaves behind for an undone edit."""
-    path, expected, found = change
-    if path.startswith("metadata.annotations."):
-        return all(f'"{field}":' in f"{expected}{found}" for field in ("started", "retries"))
-    return any(f"{path}.".startswith((f"status.{name}.", f"status.{name}[")) for name in (*handlers, "kopf.progress"))
