@@ -201,3 +201,26 @@ def test_an_input_that_mentions_the_sample_gets_the_long_name_too(prefix, expect
     covered = explore(story(reconcile, published, site(), watches={"ConfigMap": every_site}), edits=True)
     assert list(covered.warnings) == expected
     assert "skipped-histories" not in covered.unchecked
+
+
+@pytest.mark.parametrize("is_patched", [True, False])
+def test_a_default_from_before_an_input_came_is_no_finding(is_patched):
+    """The container is created with the tag "latest", and so keeps ``imagePullPolicy: Always``."""
+
+    @for_site
+    def reconcile(client, owner):
+        container = {"name": "main", "image": "web:1" if client.get("Secret", "key") else "web:latest"}
+        template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
+        spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
+        ensure(client, make("Deployment", "web", owner, "apps/v1", spec=spec))
+        if is_patched:
+            client.patch("Deployment", "web", {"spec": {"template": template}}, patch_type="strategic")
+
+    scenario = story(reconcile, KEY, site(), watches={"Secret": every_site})
+    if is_patched:
+        covered = explore(scenario, edits="history")
+        assert covered.passed == covered.runs
+    else:
+        found = violation(scenario, edits="history")
+        assert found.name == LATE_KEY
+        assert "expected 'web:1', found 'web:latest'" in str(found)

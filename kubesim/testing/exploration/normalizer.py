@@ -26,8 +26,9 @@ RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other 
 COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
 # Matches a Unix time, a date such as 2024-01-31, or a time of day.
 TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
-# These placeholders stand within a string.
+# These placeholders stand within a string or a path.
 ADDRESS = "<address>"
+ANY_ENTRY = "[*]"
 DELETED_NAME = "*(deleted)"
 DELETED_UID = "<uid of a deleted object>"
 # A time, a uid, an IPv4 address, or the random suffix of a Pod's token volume.
@@ -52,6 +53,21 @@ class NamePattern(NamedTuple):
         """The random part of a name; empty if it does not have this form."""
         found = re.fullmatch(f"{re.escape(self.prefix)}({self.middle}){re.escape(self.suffix)}", name)
         return found[1] if found and resource == self.resource and name not in self.fixed else ""
+
+
+class EntryPattern(NamedTuple):
+    """A list in which a controller generates the names of entries. Its entry ``spec.ports[port-8310]`` becomes ``spec.ports[*]``."""
+
+    object_name: str
+    list_path: str
+    fixed: tuple[str, ...]  # the beginnings of the paths of the entries that every run has, such as "spec.ports[http]"
+
+    def normalize(self, path: str) -> str:
+        """Return a path of that object with a wildcard for a generated name."""
+        if not path.startswith(f"{self.list_path}[") or path.startswith(self.fixed):
+            return path
+        _, _, field = path.removeprefix(self.list_path).partition("]")
+        return f"{self.list_path}{ANY_ENTRY}{field}"
 
 
 class Normalizer:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import meta
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.normalizer import NamePattern, NormalizedField, Normalizer
+from kubesim.testing.exploration.normalizer import ANY_ENTRY, EntryPattern, NamePattern, NormalizedField, Normalizer
 from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.testing.search.difference import Difference, FieldChange, Placeholder, Values
 from kubesim.types import Object
@@ -34,6 +34,7 @@ CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 CLUSTER_ROLES = "clusterroles.rbac.authorization.k8s.io"
 ANY_VALUE = Placeholder("<any value>")
 Fields = tuple[NormalizedField, ...]  # those of one object
+Patterns = tuple[NamePattern | EntryPattern, ...]
 ObjectField = tuple[str, str]  # the normalized name of an object, and a path
 
 
@@ -62,16 +63,16 @@ class State:
         patterns: The forms of names that count as generated, in addition to those from ``generateName``.
     """
 
-    def __init__(self, objects: Mapping[str, list[Object]], trace: Trace, ignore: Ignore, patterns: tuple[NamePattern, ...] = ()) -> None:
+    def __init__(self, objects: Mapping[str, list[Object]], trace: Trace, ignore: Ignore, patterns: Patterns = ()) -> None:
         self.objects = objects
         self.trace = trace
         self.ignore = ignore
         self._patterns = patterns
         self.handlers = trace.kopf.handlers.history()
         self._normalized_by_resource: dict[str, dict[str, list[_NormalizedObject]]] = {}  # the cache of ``_objects_by_name``
-        self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
+        self._states_by_patterns: dict[Patterns, State] = {}
 
-    def with_name_patterns(self, patterns: tuple[NamePattern, ...]) -> "State":
+    def with_name_patterns(self, patterns: Patterns) -> "State":
         """Return a State of the same objects, in which the names that match ``patterns`` count as generated."""
         if patterns and patterns not in self._states_by_patterns:
             state = self._states_by_patterns[patterns] = State(self.objects, self.trace, self.ignore, patterns)
@@ -122,7 +123,8 @@ class State:
 
     @cached_property
     def _normalizer(self) -> Normalizer:
-        return Normalizer(self.objects, self.objects_by_uid, self.trace, self._patterns)
+        patterns = tuple(each for each in self._patterns if isinstance(each, NamePattern))
+        return Normalizer(self.objects, self.objects_by_uid, self.trace, patterns)
 
     def normalize(self, text: str) -> str:
         """Replace the generated values in a string with placeholders."""
@@ -135,9 +137,13 @@ class State:
             for obj in self.objects.get(resource, ()):
                 if resource == CLUSTER_ROLES and self._is_untouched_default_role(obj):
                     continue
-                fields = sorted(self._normalizer.field(obj, path, value) for path, value in self.ignore.fields(obj))
+                name = self.normalize(display_name(obj))
+                fields = [self._normalizer.field(obj, path, value) for path, value in self.ignore.fields(obj)]
+                for pattern in self._patterns:
+                    if isinstance(pattern, EntryPattern) and pattern.object_name == name:
+                        fields = [(pattern.normalize(path), key, value) for path, key, value in fields]
                 if fields:  # an ignored object has none
-                    group.setdefault(self.normalize(display_name(obj)), []).append(_NormalizedObject(tuple(fields), obj))
+                    group.setdefault(name, []).append(_NormalizedObject(tuple(sorted(fields)), obj))
         return self._normalized_by_resource[resource]
 
     def _is_untouched_default_role(self, role: Object) -> bool:
@@ -183,8 +189,10 @@ def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
     if not mask.any_value:
         return fields
     compared = (field for field in fields if (name, field[0]) not in mask.any_value)
-    required = dict.fromkeys(path for path, _, _ in fields if (name, path) in mask.required)
-    return (*compared, *((path, ANY_VALUE.text, ANY_VALUE) for path in required))
+    required = [path for path, _, _ in fields if (name, path) in mask.required]
+    # A list of plain values may have any length. But each entry with a generated name counts, since it may have no other field.
+    paths = [path for index, path in enumerate(required) if path.endswith(f"{ANY_ENTRY}.name") or path not in required[:index]]
+    return (*compared, *((path, ANY_VALUE.text, ANY_VALUE) for path in paths))
 
 
 def _by_path(objects: Counter[Fields]) -> defaultdict[str, list[NormalizedField]]:

@@ -5,6 +5,8 @@ import re
 from kubesim.api import meta, quantity
 from kubesim.api.field_paths import flatten
 from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.normalizer import ANY_ENTRY
+from kubesim.testing.exploration.symptoms import LIST_KEY
 from kubesim.testing.search.difference import Difference, FieldChange, shared
 
 KEPT_KINDS = ("PersistentVolumeClaim", "PersistentVolume", "ControllerRevision")
@@ -63,4 +65,10 @@ def without_newly_generated(differences: list[Difference], comparison: Compariso
     has_own_text = any(isinstance(value, str) and value not in body_text for value in expected_values)
     if not has_own_text and all(each.missing_count <= 0 for each in differences):  # a missing object may have a random name
         return differences
-    return shared(differences, comparison.new_variations.without_generated(comparison.expected, comparison.found))
+    confirmed = comparison.new_variations.without_generated(comparison.expected, comparison.found)
+    # An entry with a generated name has its wildcard only in ``confirmed``, so its fields are matched without the keys of lists.
+    in_entries = {(each.name, LIST_KEY.sub("", path)) for each in confirmed for path in each.paths if ANY_ENTRY in path}
+    for each in differences:
+        if paths := {path for path in each.paths if (each.name, LIST_KEY.sub("", path)) in in_entries}:
+            confirmed.append(each.only(paths))
+    return shared(differences, confirmed)

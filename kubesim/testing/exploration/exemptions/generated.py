@@ -8,19 +8,20 @@ contains that password in every run without faults, then the Secret's field is a
 in which the two differ has a bug.
 
 Names are handled first. Objects whose names differ between the runs are paired, and a ``NamePattern`` replaces the differing part with a
-wildcard. Objects can then be compared by name, and the fields that still differ form the *mask* of ignored values.
+wildcard. An ``EntryPattern`` does the same for the entries of a list. The fields that still differ form the *mask* of ignored values.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import permutations
 from posixpath import commonprefix
 
 from kubesim.api import meta
 from kubesim.testing.exploration.exemptions.table import Mode, compare
-from kubesim.testing.exploration.normalizer import COPY_CHARS_MIN, TIME_LIKE, NamePattern
-from kubesim.testing.exploration.state import Mask, ObjectField, State
-from kubesim.testing.search.difference import CopyOf, Difference, FieldChange
+from kubesim.testing.exploration.normalizer import COPY_CHARS_MIN, TIME_LIKE, EntryPattern, NamePattern
+from kubesim.testing.exploration.state import Mask, ObjectField, Patterns, State
+from kubesim.testing.search.difference import CopyOf, Difference, FieldChange, Values
 
 
 class GeneratedValues:
@@ -30,7 +31,8 @@ class GeneratedValues:
     """
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
-        self._patterns = name_patterns(reference, variations)
+        self._patterns: Patterns = name_patterns(reference, variations)
+        self._patterns += _entry_patterns(*map(self.with_name_patterns, (reference, *variations)))
         states = [*map(self.with_name_patterns, (reference, *variations))]
         self._mask = _generated_fields(*states)
 
@@ -73,6 +75,31 @@ class GeneratedValues:
                 change = FieldChange(copy_path, (expected_value,), tuple(value for _, value in state.values(*copy)))
                 expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
                 yield Difference(copy_name, expected_objects, found_objects, [change])
+
+
+def _entry_patterns(reference: State, *variations: State) -> Patterns:
+    """Find the lists in which a variation has an entry of another name in place of one of the reference."""
+    lost_entries: dict[ObjectField, list[str]] = {}
+    for state in variations:
+        for difference in compare(reference, state, Mode.PLAIN):
+            lost = _entries((path, old) for path, old, new in difference.fields if not new)
+            added = _entries((path, new) for path, old, new in difference.fields if not old)
+            for list_path in sorted(lost.keys() & added.keys()):
+                lost_entries.setdefault((difference.name, list_path), []).extend(lost[list_path])
+    patterns = []
+    for (name, list_path), lost_paths in lost_entries.items():
+        entries = _entries(field for fields in reference.fields_of(name) for field in fields.items())[list_path]
+        patterns.append(EntryPattern(name, list_path, tuple(each for each in entries if each not in lost_paths)))
+    return tuple(patterns)
+
+
+def _entries(fields: Iterable[tuple[str, Values]]) -> dict[str, list[str]]:
+    """Return the paths of the list entries whose field ``name`` is among ``fields``, by the path of their list."""
+    entries = defaultdict(list)
+    for path, (value, *_) in fields:
+        if path.endswith(ending := f"[{value}].name"):
+            entries[path.removesuffix(ending)].append(path.removesuffix(".name"))
+    return entries
 
 
 def _generated_fields(reference: State, *variations: State) -> Mask:

@@ -113,7 +113,7 @@ EXEMPTIONS = (
     Exemption("merged-label", _fields(edits.is_further_label), Mode.EDIT | Mode.HISTORY),
     # An object that differs only in defaults of the apiserver. A container that is created with the tag "latest" keeps ``imagePullPolicy:
     # Always`` when the tag is patched. Not exempt are a default that copies another field, such as ``targetPort``, and a custom resource.
-    Exemption("kept-default", _objects(kept_defaults.has_only_defaults), Mode.FAULT | Mode.EDIT),
+    Exemption("kept-default", _objects(kept_defaults.has_only_defaults), Mode.FAULT | Mode.EDIT | Mode.HISTORY),
     # The fields of a Job, which runs once, unless Jobs are all that the operator runs. Not in FAULT: its Job has to be the usual one.
     Exemption("old-job", _objects(lambda each, comparison: comparison.keeps_jobs and edits.is_old_job(each)), Mode.EDIT),
     # A Job that has run with the inputs of its time, or has cleaned up after a deletion. Only a history takes inputs away for a while.
