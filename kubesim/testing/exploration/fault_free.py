@@ -32,7 +32,8 @@ def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
     await_cleanup(run)
     serious = [finding for finding, is_serious in run.health.findings() if is_serious]
     warnings |= run.health.warnings()
-    warnings |= {each.warning_name: each.summary for each in (*run.warnings, *run.invariants.warnings)}
+    stuck_pods = oracles.find_stuck_pods([run.step_states[step] for step in sorted(run.steady_steps)], run.trace)
+    warnings |= {each.warning_name: each.summary for each in (*run.warnings, *run.invariants.warnings, *stuck_pods)}
     if run.finding is not None:
         # If the cluster did not converge, a controller that keeps failing is the more useful thing to report.
         may_be_caused_by_failures = run.finding.oracle == "convergence"

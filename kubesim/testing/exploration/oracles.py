@@ -5,6 +5,7 @@ surplus.
 user's test function, and a step is one of its ``run_*`` calls. ``USER`` is the user name of the scenario's own requests.
 
 - *Stuck*: the object is being deleted, and a finalizer is never removed.
+- *Stuck Pod*: it waits for a ConfigMap, a Secret or a claim that nothing creates.
 - *Leaked*: the object has no owner, and remains after the object for which it was created is gone.
 - *Recreated*: a fault made a controller delete the object and create it again. For a volume claim, that is a loss of data.
 - *Surplus*: a fault made a controller create an extra object, which it later deleted again.
@@ -14,11 +15,12 @@ An *oracle* is the name of a check. A finding's ``places`` are the objects that 
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from kubesim.api import meta
 from kubesim.cluster.cluster import USER
+from kubesim.kubelet.facts import required_config_refs
 from kubesim.testing.exploration.edits.samples import defined_resources
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.state import State
@@ -28,6 +30,7 @@ from kubesim.testing.search.report import Finding
 from kubesim.types import Object
 
 CLAIMS = "persistentvolumeclaims"
+MOUNTED_KINDS = {"configmaps": "ConfigMap", "secrets": "Secret", CLAIMS: "PersistentVolumeClaim"}
 
 
 def finding_about(state: State, obj: Object, oracle: str, summary: str) -> Finding:
@@ -47,6 +50,44 @@ def find_stuck(state: State) -> Iterator[Finding]:
         if meta.is_terminating(obj) and meta.finalizers_of(obj) and not state.ignore.ignores_object(obj):
             finalizers = ", ".join(meta.finalizers_of(obj))
             yield finding_about(state, obj, "terminating", f"{display_name(obj)} is stuck terminating on the finalizer {finalizers}")
+
+
+def find_stuck_pods(states: Sequence[State], trace: Trace) -> Iterator[Finding]:
+    """Find each object, or key of one, that a controller's Pod waits for in one of a run's ``states``, and that the run never has."""
+    versions = [(each.resource, each.obj) for each in (*trace.creations.values(), *trace.writes) if each.resource in MOUNTED_KINDS]
+    versions += [(resource, obj) for state in states for resource in MOUNTED_KINDS for obj in state.objects[resource]]
+    provided = {(resource, meta.key_of(obj), key) for resource, obj in versions for key in ("", *_data_keys(obj))}
+    own_uids = {each.uid for each in trace.controller_creations}
+    for state in states:
+        pods = (pod for pod in state.objects["pods"] if meta.phase_of(pod) == "Pending" and _descends_from(own_uids, pod, state))
+        for pod in pods:
+            for resource, name, key in _needs_of(pod):
+                if (resource, name, key) not in provided:
+                    kind = MOUNTED_KINDS[resource]
+                    missing = f"the key {key} of {kind} {name}" if (resource, name, "") in provided else f"{kind} {name}"
+                    summary = f"{display_name(pod)} cannot start: it needs {missing}, which nothing creates in the run without faults"
+                    yield Finding("stuck-pod", state.normalize(summary), symptom=state.normalize(f"{kind}/{name}"))
+
+
+def _data_keys(obj: Object) -> list[str]:
+    return [key for field in ("data", "binaryData") for key in obj.get(field) or ()]
+
+
+def _needs_of(pod: Object) -> list[tuple[str, str, str]]:
+    """Return the resource, the ``namespace/name``, and the key or "", of each object without which a Pod cannot start."""
+    needs = [(each.resource, each.name, each.key) for each in required_config_refs(pod["spec"])]
+    claims = filter(None, (each.get("persistentVolumeClaim") for each in pod["spec"].get("volumes") or ()))
+    needs += [(CLAIMS, each["claimName"], "") for each in claims]
+    return [(resource, f"{meta.namespace_of(pod)}/{name}", key) for resource, name, key in needs]
+
+
+def _descends_from(uids: set[str], obj: Object, state: State) -> bool:
+    """Whether an object has one of these uids, or its controller has, or that one's controller, and so on."""
+    lineage: set[str] = set()
+    while meta.uid_of(obj) not in lineage:
+        lineage.add(meta.uid_of(obj))
+        obj = state.objects_by_uid.get((meta.controller_of(obj) or {}).get("uid", ""), obj)
+    return not uids.isdisjoint(lineage)
 
 
 def find_leaked(state: State, is_made_for: Callable[[Write, Write], bool] = lambda creation, parent: False) -> Iterator[Finding]:

@@ -372,6 +372,7 @@ class _Search:
         self._coverage.histories[evidence.edit_outcome or outcome.verdict] += 1
         self._checked.update(evidence.checked)
         self._add_warnings(outcome)
+        self._keep_side_violations(evidence.side_violations)
         if evidence.violation is not None:
             self._warn_unless_accepted(evidence.violation)
         self._show_progress()

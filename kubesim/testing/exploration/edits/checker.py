@@ -168,17 +168,23 @@ class EditChecker(RunChecker):
         return Violation(finding, self.seed, plan, report)
 
     def _check_input_history(self, history: History) -> Evidence:
-        place = history.injection
         try:
             self._history_comparison.check(history)
         except SkippedHistory as reason:
-            return Evidence(checked=[f"{SKIPPED_HISTORY} {place} ({reason!s:.300})"], edit_outcome=SKIPPED)
+            evidence = Evidence(checked=[f"{SKIPPED_HISTORY} {history.injection} ({reason!s:.300})"], edit_outcome=SKIPPED)
+            if reason.failure is None:
+                return evidence
+            violation = self._history_violation(history, reason.failure, reason.failure.finding.oracle)
+            return evidence._replace(side_violations=[violation], replay_violation=violation)
         except FailedHistory as failure:
-            summary = f"if {place}, {failure.finding.summary}"
-            places = [(object_of(history.subject.display_name), history.kind)]
-            finding = failure.finding._replace(oracle=HISTORY, summary=summary, places=places)
-            return Evidence(Violation(finding, self.seed, (place,), failure.run.report_data()), edit_outcome=COMPARED)
+            return Evidence(self._history_violation(history, failure, HISTORY), edit_outcome=COMPARED)
         return Evidence(is_reached=True, is_compared=True, edit_outcome=COMPARED)
+
+    def _history_violation(self, history: History, failure: FailedHistory, oracle: str) -> Violation:
+        summary = f"if {history.injection}, {failure.finding.summary}"
+        places = [(object_of(history.subject.display_name), history.kind)]
+        finding = failure.finding._replace(oracle=oracle, summary=summary, places=places)
+        return Violation(finding, self.seed, (history.injection,), failure.run.report_data())
 
     def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
         """List what the edits have left unchecked, from the notes in ``checked``."""

@@ -24,6 +24,7 @@ from kubesim.hosting.failures import failed_assertion
 from kubesim.testing.convergence import is_hot_loop
 from kubesim.testing.exploration.edits.crashes import crash_in
 from kubesim.testing.exploration.edits.samples import Input
+from kubesim.testing.exploration.edits.side_failures import ended_function
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -34,7 +35,11 @@ REPAIR_ATTEMPTS_MAX = 1_000  # an operator that has sent this many write request
 
 
 class SkippedHistory(Exception):
-    """A history cannot be checked. The argument is the reason."""
+    """A history cannot be checked. If the reason is that a spawned function has raised, ``failure`` has that, for a warning."""
+
+    def __init__(self, reason: str, failure: "FailedHistory | None" = None) -> None:
+        super().__init__(reason)
+        self.failure = failure
 
 
 class FailedHistory(Exception):
@@ -142,5 +147,6 @@ class HistoryRun(Run):
         # The scenario itself has raised, as when it reads the missing input. That is no bug, unless an assertion of a controller is the
         # cause.
         if self.finding.oracle == "scenario" and not failed_assertion(self.cluster.supervisor.last_failure):
-            raise SkippedHistory(self.finding.summary.splitlines()[0])
+            ended = ended_function(self)
+            raise SkippedHistory(self.finding.summary.splitlines()[0], FailedHistory(self, ended) if ended else None)
         raise FailedHistory(self, self.finding)

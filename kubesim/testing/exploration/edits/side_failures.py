@@ -7,8 +7,10 @@ the value, and so the failure is worth a warning.
 from collections.abc import Iterator, Sequence
 
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX
+from kubesim.hosting.threads.process import Process
 from kubesim.testing.exploration.edits.crashes import crash_in
 from kubesim.testing.exploration.run import Run
+from kubesim.testing.search.errors import describe_error
 from kubesim.testing.search.naming import Place
 from kubesim.testing.search.report import Finding, ReportData
 
@@ -20,9 +22,21 @@ def failures_in(run: Run, situation: str, place: Place) -> list[SideFailure]:
     failures = []
     for each in _operator_failures(run):
         # The trait keeps the bare failure, by which ``not_among`` recognises it in a finding.
-        finding = each._replace(summary=f"{situation}, {each.summary}", places=[place], trait=each.summary)
+        finding = each._replace(summary=f"{situation}, {each.summary}", places=[place], trait=each.trait or each.summary)
         failures.append((finding, run.report_data()))
     return failures
+
+
+def ended_function(run: Run) -> Finding | None:
+    """Return the failure of a spawned function whose exception has ended an open run. The scenario only passes that exception on."""
+    if run.finding is None or run.finding.cause is None:
+        return None
+    error = run.finding.cause
+    for each in run.controllers:
+        if isinstance(each, Process) and each.error is error:
+            summary = f"the spawned function {each.name} ends with {describe_error(error)}"
+            return Finding("operator", summary, cause=error, trait=run.finding.summary)
+    return None
 
 
 def not_among(findings: Sequence[Finding], failures: Sequence[SideFailure]) -> list[SideFailure]:
@@ -43,6 +57,8 @@ def _operator_failures(run: Run) -> Iterator[Finding]:
     # A claim that cannot grow is a limit of the scenario, which the reason for skipping the edit names.
     if failing and not run.health.lacks_volume_expansion:
         yield failing[0]
+    if ended := ended_function(run):
+        yield ended
     # The scenario was written for its own sample. With another one it may raise, or wait in vain, through no fault of the operator.
     if run.finding is None or run.finding.oracle in ("scenario", "failing"):
         return
