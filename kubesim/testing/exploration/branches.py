@@ -1,7 +1,6 @@
 """Speed up ``explore`` by not repeating the steps of the scenario that come before a run's first fault.
 
-The *scenario* is the user's test function, a *step* is one of its ``run_*`` calls, and a *plan* is the faults of one run. All runs are
-equal up to their first fault. If those steps build a large cluster, forking the process is faster than repeating them.
+All runs are equal up to their first fault. If the steps before it build a large cluster, forking is faster than repeating them.
 
 One run without faults, the *trunk*, forks the process for each plan, at the start of the last suitable step before the plan's first fault
 hits. The forked copy, a *branch*, takes on that plan and runs to the end. ``Detour`` is the class of such a child process, which sends one

@@ -1,8 +1,7 @@
 """List the *plans* that ``explore`` tries. A plan is the faults (``Injection``) of one run, all of which a real cluster can have.
 
-The plans are derived from the ``Trace`` of an earlier run of the *scenario*, the user's test function. A fault is placed either at a
-*point*, which is a request or a watch event of a controller in that trace, or at a *step*, which is one ``run_*`` call of the scenario.
-``writes_by_step`` has the scenario's own writes that precede each step. This ``Trace`` is the record of a run, not a table of jobs.
+The plans are derived from the ``Trace`` of an earlier run. A fault is placed either at a point or at a step. ``writes_by_step`` has the
+scenario's own writes that precede each step.
 
 An ``Injection`` counts the requests or steps before it in ``after``. If it has ``through``, it lasts until that step. ``lag`` is how many
 revisions an apiserver is behind when the controller restarts on it. A fault at a watch event always lasts for its ``seconds``. There,

@@ -5,8 +5,7 @@ The effect of a command is in no Kubernetes object, so comparing the objects of 
 The rule is: a command that succeeds without faults has to succeed under faults too, after the same write of the user's scenario (test
 function) or a later one. It may run more often, since no controller can rule that out if it crashes right after the command.
 
-A *variation* is a further run without faults, with another seed. A value that differs between variations, such as a password, is
-*generated*. In a command, such a word is replaced by the wildcard ``ANY_WORD``.
+In a command, a generated word, such as a password, is replaced by the wildcard ``ANY_WORD``.
 """
 
 from collections.abc import Iterator, Sequence

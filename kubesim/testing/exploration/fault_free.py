@@ -1,8 +1,7 @@
 """Check the run without faults, with which ``explore`` compares all its runs with faults.
 
 That run is useful only if the controllers under test work in it (``check``), and if a second such run ends in the same way
-(``check_repetition``). A ``Finding`` is a failed check, and its ``oracle`` is the name of the check. A ``Violation`` is the exception that
-reports a finding. The *scenario* is the user's test function.
+(``check_repetition``).
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,6 +1,6 @@
 """Inject the planned faults into one run of ``explore``. A *plan* is a tuple of ``Injection``, each of which is one fault.
 
-The run plays the user's test function, in which each ``run_*`` call is a *step*. There are two ways to place a fault:
+There are two ways to place a fault:
 
 - At a request or a watch event. The fault is handed to the cluster's interceptor of API faults, which lets ``after`` matching requests pass
   and then fails the next one.

@@ -1,8 +1,7 @@
 """Replace the values that a cluster generates with placeholders, so that ``explore`` can compare the objects of two runs.
 
 Random names, uids, times, addresses and the node of a Pod differ between correct runs. For example, the name "web-x7k2p" becomes "web-*"
-wherever it occurs. A ``Trace`` is the record of one run's writes. It tells which names were generated, and which Pods the scheduler has
-placed.
+wherever it occurs. The ``Trace`` tells which names were generated, and which Pods the scheduler has placed.
 """
 
 import re

@@ -1,16 +1,11 @@
 """Checks for bugs that ``explore`` would miss by only comparing end states: objects that are stuck terminating, leaked, recreated or
 surplus.
 
-``reference`` is always the run without faults. A ``State`` holds the objects of a run, and a ``Trace`` its writes. The scenario is the
-user's test function, and a step is one of its ``run_*`` calls. ``USER`` is the user name of the scenario's own requests.
-
 - *Stuck*: the object is being deleted, and a finalizer is never removed.
 - *Stuck Pod*: it waits for a ConfigMap, a Secret or a claim that nothing creates.
 - *Leaked*: the object has no owner, and remains after the object for which it was created is gone.
 - *Recreated*: a fault made a controller delete the object and create it again. For a volume claim, that is a loss of data.
 - *Surplus*: a fault made a controller create an extra object, which it later deleted again.
-
-An *oracle* is the name of a check. A finding's ``places`` are the objects that it is about, and its name is made of them.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Order the runs of ``explore`` so that those most likely to find a bug come first.
 
-A search of a real operator has hundreds of runs of several seconds each, so its user often sees only the first ones. A *plan* is the faults
-of one run. Each plan gets a *tier*, and a *family*, which is its kind of fault. The tiers are:
+A search of a real operator has hundreds of runs of several seconds each, so its user often sees only the first ones. Each plan gets a
+*tier*, and a *family*, which is its kind of fault. The tiers are:
 
 - ``LIKELY``: the patterns behind most published bugs of operators. They are a crash or an error at each distinct write, a restart on a
   stale apiserver, a step of the test that the controller misses, and a change that comes early.
@@ -10,7 +10,7 @@ of one run. Each plan gets a *tier*, and a *family*, which is its kind of fault.
 
 The first plan of each kind of fault is moved forward, so that a short search tries every kind.
 
-A *point* is a request or a watch event in the ``Trace`` of the run without faults. Its *effect* is what the request has stored or run.
+A point's *effect* is what its request has stored or run.
 """
 
 from collections import Counter

@@ -3,7 +3,6 @@
 This module calls only such a controller a *program*, as ``Run.programs`` does. The class ``Program`` stands for any controller under test.
 
 A program can hold ports, and its requests can differ between runs. Its timers may also outlast the scenario, which gives a warning.
-The scenario is the user's test function, and a step is one of its ``run_*`` calls.
 """
 
 from collections.abc import Iterable, Iterator

@@ -3,10 +3,6 @@
 A difference counts only if ``exemptions/table.py`` does not exempt it, and if no run without faults shows it too. Such runs, with other
 seeds, other orders of reconciliation or an extra hour, are made when they are first needed.
 
-A *variation* repeats the reference with another seed, start time and revision numbers. Names and values that differ between variations are
-*generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
-reference, and ``found`` from the run with faults. A *step* is one ``run_*`` call of the scenario.
-
 ``Reference.differences`` is the main check. The other methods look for what an end state does not show: a missing watch, a lost command, or
 a password that was generated twice. A program is *exclusive* if only one copy of it can run at a time, so a further run has to kill it.
 """

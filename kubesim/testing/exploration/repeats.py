@@ -1,8 +1,7 @@
 """Leave out the runs of ``explore`` that would test the same code as another run.
 
-``explore`` runs the user's test once without faults, and records the requests of its controllers in a ``Trace``. It then runs the test
-again for each ``Plan``, a tuple of faults. Many plans are equivalent. For example, a timer that lists thirty resources in a loop handles
-an error of each list with the same code, so one run is enough. The user can still replay a plan that is left out.
+Many plans are equivalent. For example, a timer that lists thirty resources in a loop handles an error of each list with the same code, so
+one run is enough. The user can still replay a plan that is left out.
 
 A fault (``Injection``) says, for example, "answer the operator's third create of a Secret with 500". Its ``target`` is the user, verb and
 resource of the request, and ``after`` counts the earlier such requests, here 2. These values of its ``kind`` matter here:
@@ -11,8 +10,7 @@ resource of the request, and ``after`` counts the earlier such requests, here 2.
 - ``LOST_ANSWER``: the request is handled, but its response is lost.
 - ``CRASH_BEFORE`` and ``CRASH_AFTER``: the controller crashes just before or after the request is handled, and is restarted.
 
-A fault's *point* is the trace's record of the request or watch event that it hits. The point's ``call_site`` is the lines of the user's
-code that have sent the request. Its ``step`` tells during which of the test's ``run_*`` calls, such as ``run_for``, that happened.
+A point's ``call_site`` is the lines of the user's code that have sent the request.
 
 kopf is the Python operator framework. It calls the user's *handlers*, and also sends patches of its own, to add its finalizer and to record
 the handlers' progress in annotations.

@@ -1,16 +1,11 @@
 """Run a test scenario once on a new cluster, and record its first failure. ``explore`` makes many such runs, each with other faults.
 
-The *scenario* is the user's test function, and the *controllers* are the code under test. A *plan* is the faults of one run, which
-``injector.py`` injects. A failed check is a ``Finding``.
-
-A *step* is one ``run_*`` call of the scenario. Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of
-``ExploredCluster``, so they do not count as steps. Steps are numbered from 0, so ``trace.step`` is both the number of the current step and
-the count of those that are over. ``Run.play`` adds a last step of its own, in which the cluster converges.
+Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of ``ExploredCluster``, so they do not count as steps. Steps are
+numbered from 0, so ``trace.step`` is both the number of the current step and the count of those that are over. ``Run.play`` adds a last
+step of its own, in which the cluster converges.
 
 A fault can keep a controller down while the scenario goes on. An assertion of the scenario may then fail although the controller has no
 bug. Such a failure is recorded as the ``excused_failure``, and not as the run's ``finding``.
-
-A *variation* is a run with another seed, start time and revision numbers. Comparing variations shows which values are random.
 """
 
 import traceback

@@ -1,7 +1,6 @@
 """Make and check the runs of ``explore``, which tests a user's controllers by running a test function, the *scenario*, under faults.
 
-The search (``testing/search``) chooses each *plan*, which is the faults of one run. ``RunChecker`` plays it, and returns the ``Evidence``:
-a violation, or *doubts* if a check could not be decided.
+The search (``testing/search``) chooses each plan. ``RunChecker`` plays it, and returns the ``Evidence``.
 
 The run without faults is checked first (``fault_free.py``), and becomes the *reference*. Each run with faults has to reach the same objects
 as the reference: at its end, which is checked here, and after each *step*, that is, each ``run_*`` call (``step_states.py``).

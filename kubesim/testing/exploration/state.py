@@ -2,8 +2,6 @@
 
 Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
 with placeholders (normalized) before a comparison. For example, the Pod "web-x7k2p" gets the normalized name "Pod default/web-*".
-
-The *scenario* is the user's test function, and the *controllers* are the code under test. A ``Trace`` is the record of one run's writes.
 """
 
 from collections import Counter, defaultdict

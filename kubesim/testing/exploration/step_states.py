@@ -1,7 +1,6 @@
 """Compare the objects after each step of a run with faults with those of the run without faults.
 
-A *step* is one ``run_*`` call of the *scenario*, the user's test function. Comparing only the end of two runs is not enough, since a later
-step or a timer may hide a difference.
+Comparing only the end of two runs is not enough, since a later step or a timer may hide a difference.
 
 Right after a step, however, a controller under a fault may only be late. So a mismatch is checked with two *truncated* runs, which end
 the scenario after that step and then converge: one without faults, which is the ``Reference``, and one with the same faults. If they still

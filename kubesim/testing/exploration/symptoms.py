@@ -1,8 +1,5 @@
 """Say in which objects and fields two runs of ``explore`` differ, so that a *finding* (a failed check) can be named after them.
 
-A ``Difference`` has the objects of one name in both runs, and the ``fields`` in which they differ. If the runs have different numbers
-of such objects, ``fields`` is empty.
-
 A *place* is an object and one of its fields, such as ``("Secret/default/admin", "data.password")``. If the number of objects differs,
 "missing" or "extra" stands for the field. A *symptom* is a shorter label without the object's name, such as ``Secret-missing``.
 """

@@ -3,9 +3,8 @@
 This record, the ``Trace``, is used to choose the faults of later runs, to check the result, and to write the report. It has nothing to do
 with the traces of jobs that kubesim replays.
 
-The *scenario* is the user's test function, whose requests have the user name ``USER``. A *step* is one of its ``run_*`` calls. A *point* is
-a request or a watch event at which a later run can inject a fault. That run finds it again by counting: "the third update of a ConfigMap by
-this controller".
+The scenario's requests have the user name ``USER``. A later run finds a point again by counting: "the third update of a ConfigMap by this
+controller".
 
 The ``on_...`` methods are observers that the run registers. They pass on what they see to two helpers: ``PointRecorder`` lists the points,
 and ``KopfObserver`` recognizes what kopf, a Python framework for operators, does of its own accord.

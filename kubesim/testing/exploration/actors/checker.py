@@ -1,8 +1,7 @@
 """Make and check the runs of ``explore`` in which another actor interferes.
 
-``explore`` runs the user's test function, the *scenario*, with one fault after another. A *step* is one of its ``run_*`` calls. Here the
-fault is an act of another client, the *actor*: it deletes a ConfigMap (a *child*) that the controller has made for a Site (its *parent*,
-a custom resource), for example. An ``Injection`` describes the fault.
+The fault is an act of another client, the *actor*: it deletes a ConfigMap (a *child*) that the controller has made for a Site (its
+*parent*, a custom resource), for example.
 
 Three sorts of run appear here:
 
@@ -12,18 +11,6 @@ Three sorts of run appear here:
   recorded writes and no longer runs its code. Each sort of fault has a subclass. ``play_all()`` makes the run, closes its cluster, and
   returns the run.
 - The *control run* is a ``DisturbedRun`` without an actor. It shows what fails merely because the scenario's code is cut off.
-
-A finished ``DisturbedRun`` has these results:
-
-- ``failure``: the general check, such as convergence, that has failed in the step of the fault, or None.
-- ``response``: what is wrong with the controller's reaction to the actor, or None. It is a ``Finding``, and not an HTTP response.
-- ``snapshots``: the states of that step that still differed from the fault-free run after an hour.
-- ``later``: the state and the failure after the remaining steps. It is None if those were not run to their end.
-- ``is_undone``: whether the controller has repaired the actor's change. It is also true for a fault that needs no repair.
-- ``report`` and ``final_report``: what to show the user of the run, up to the end of the fault's step and of the whole run.
-
-A check that fails gives a ``Finding``. That becomes a *violation*, which fails the search, a *warning*, which does not, or a *doubt*,
-which makes the run inconclusive. ``Evidence`` carries all three to the search.
 
 Every run with an actor has to meet these rules, in this order:
 

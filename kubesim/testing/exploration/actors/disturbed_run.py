@@ -45,9 +45,9 @@ class DisturbedRun(Run):
     Attributes:
         is_reached: Whether the actor has written.
         is_undone: Whether the controller has undone that write, or need not. The objects must then be as without it.
-        response: What is wrong with the controller's response to that write itself.
+        response: What is wrong with the controller's response to that write itself. This is a violation, and no HTTP response.
         snapshots: The states in that step which have differed from the run without faults for an hour.
-        failure: The check that has failed in that step.
+        failure: The general check, such as convergence, that has failed in that step.
         later: The result of the remaining steps, if they were run to their end.
         has_unchecked_steps: Whether the scenario's recorded writes cannot stand for those steps.
         report: The report of the run up to the end of that step, and ``final_report`` up to its end.

@@ -2,21 +2,8 @@
 
 A correct controller may respond in many ways, so most results are warnings. Each class states what it takes for a violation.
 
-These are faults of ``explore``, which runs the user's test function, the *scenario*, many times. A *step* is one of its ``run_*``
-calls, and is *steady* if the cluster is idle at its end. A ``Plan`` is the faults of one run, here always one. A ``FaultPoint`` is one
-request of the run without faults (``fault_free``), whose end state is the ``reference``.
-
-Each class extends ``DisturbedRun``, which plays the scenario up to ``fault_step`` and calls ``_disturb`` in place of that step. It
-provides:
-
-- ``_wait()``: wait as the scenario does in this step.
-- ``_comes_true(condition)``: run for an extra hour unless the condition holds.
-- ``_stuck()``: a finding if an object that the scenario has deleted is still terminating.
-- ``_compare()``: keep the state if it differs from that without faults. ``wrong_state`` later decides whether that is a violation.
-- ``_goes_on``: whether to play the steps after that of the fault.
-- ``excuses(failure)``: whether a failure in the step of the fault is only a warning.
-- ``play_all()``: make the run, close its cluster, and return the run.
-- ``response``: a finding that is stored here is a violation. One in ``finding`` is only a warning in these classes.
+Each class extends ``DisturbedRun``, which plays the scenario up to ``fault_step`` and calls ``_disturb`` in place of that step. A finding
+that is stored in ``response`` is a violation. One in ``finding`` is only a warning in these classes.
 """
 
 from collections.abc import Hashable, Iterator

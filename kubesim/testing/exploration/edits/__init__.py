@@ -1,6 +1,5 @@
 """Checks that an operator applies edits: "create A, then change it to B" has to end as "create B" does in a new cluster.
 
-A *sample* is a custom resource that the scenario applies. Its *body* is what a user edits: all but its type, metadata and status.
 ``samples.py`` finds the samples, ``drawing.py`` draws edits from their schemas, ``comparison.py`` makes the runs for one edit,
 ``results.py`` decides which show a bug, and ``checker.py`` offers all edits to the search. No fault is injected.
 

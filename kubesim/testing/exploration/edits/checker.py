@@ -1,10 +1,8 @@
 """The search behind ``explore --edits``, which checks that an operator handles an edited object as it handles a new one.
 
-A *sample* is a custom resource that the user's scenario (test function) applies, and its *body* is all but its type, metadata and status.
 ``EditChecker`` lists the edits of each sample: those that the scenario makes itself, those drawn from the CRD's schema, and a deletion.
 
-It reuses the search for faults. That search tries *plans*, which are tuples of ``Injection``. Here each plan has one ``Injection`` that
-only names an edit, and ``EditComparison`` makes the runs for it.
+It reuses the search for faults. Each plan has one ``Injection`` that only names an edit, and ``EditComparison`` makes the runs for it.
 
 That ``Injection`` reuses the fields of a fault: ``user`` is the sample's name, ``resource`` the edited field, and ``after`` tells several
 edits of one field apart. An ``Edit`` without a field stands for the deletion of the sample.

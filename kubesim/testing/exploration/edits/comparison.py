@@ -1,7 +1,6 @@
 """Check that an operator handles an edited object as it handles a new one: "create A, then change it to B" must end as "create B" does.
 
-The *sample* is the custom resource under test, and its *body* is all but its type, metadata and status. The operator's *children* are the
-objects that it makes for the sample. To check an edit of the body from A to B, this module makes these runs:
+To check an edit of a sample's body from A to B, these runs are made:
 
 - ``before``: a new cluster in which the sample is created as A.
 - ``after``: a new cluster in which it is created as B.
@@ -12,9 +11,6 @@ result is compared with ``after``. ``results.py`` decides which differences are 
 
 To save a run, the edit itself is first made in the cluster that has taken the way back. If either shows any difference there, it is made
 in a fresh cluster, so that a finding does not depend on the way back.
-
-Each ``NewCluster`` has a ``Reference``: its end state, together with the knowledge of which values are *generated* (random, or read from
-the clock) and so may differ between runs.
 """
 
 import re

@@ -1,10 +1,7 @@
 """Tell which bodies and names the CRD of a *sample*, a custom resource of the user's test, allows.
 
-A *body* is all of an object but its type, metadata and status. ``explore --edits`` proposes other bodies and names for a sample. Each
-is tried as a dry-run create in a scratch cluster, so that patterns and CEL rules count too.
-
-``sample.item.object`` is the sample as the test has applied it. ``sample.creation`` is the write that has created it, with the stored
-``obj``. A ``Change`` is an edit of one field, and its ``values`` are alternatives for the whole edited body.
+``explore --edits`` proposes other bodies and names for a sample. Each is tried as a dry-run create in a scratch cluster, so that patterns
+and CEL rules count too.
 """
 
 from kubesim.api import meta

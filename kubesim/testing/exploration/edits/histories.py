@@ -1,15 +1,11 @@
 """List the histories that ``explore --edits`` tries. The end state should depend on the final inputs, and not on how they came about.
 
-An *input* is an object that the user's scenario (test function) applies, and a *sample* is an input that is a custom resource. A *history*
-varies what happens to one input:
+A *history* varies what happens to one input:
 
 - ``CREATED_LAST``: it is created after all others, once the operator has reacted to those.
 - ``RECREATED``: it is deleted, and created again.
 - ``DELETED_FIRST``: it is deleted before the samples. It may be their Namespace.
 - ``LONG_NAME``: a sample has the longest name that its definition allows, up to 63 characters.
-
-``Samples.applied`` has all inputs, and ``Samples.custom`` the samples. An input's ``key`` is its resource, namespace and name. Its
-``creation`` is the write that has created it, whose ``step`` counts the scenario's ``run_*`` calls before it.
 """
 
 from collections.abc import Iterator

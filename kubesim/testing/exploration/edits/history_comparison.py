@@ -1,20 +1,10 @@
 """Make and check the runs for the histories that ``histories.py`` lists.
 
-An *input* is an object that the user's scenario applies, and a *sample* is an input that is a custom resource. The *usual* run applies the
-inputs as the scenario does. An operator's *children* are the objects that it creates.
+The *usual* run applies the inputs as the scenario does. A history varies one of them, the ``subject``. For example, a Site needs a Secret.
+If the Secret is created after the Site, the cluster must still end as in the usual run.
 
-A *history* varies what happens to one input, the ``subject``: it is created last, recreated, deleted first, or given a long name. For
-example, a Site needs a Secret. If the Secret is created after the Site, the cluster must still end as in the usual run.
-
-A ``State`` is the objects of a cluster, with the ``trace`` of its writes. A ``Reference`` is the usual end state, and can compare
-others with it apart from random values. It learns those from further runs. Only one copy of an operator may run at a time, so ``with
-run.cluster`` closes each run before the final comparison.
-
-An input's ``creation`` is the write that has created it. ``Samples.applied`` has all inputs, and
-``Samples.custom`` the samples. ``Samples.steps`` counts the *steps*, the scenario's ``run_*`` calls, that it takes to apply them.
-
-``HistoryRun.build()`` plays those steps, and passes each applied object through the run's ``substitute``. ``await_repair(is_wrong)`` runs
-the cluster for up to an hour, as long as ``is_wrong()``. ``health.serious_finding()`` names work of the operator that keeps failing.
+Learning the generated values takes further runs. Only one copy of an operator may run at a time, so ``with run.cluster`` closes each run
+before the final comparison.
 """
 
 import re

@@ -3,14 +3,11 @@
 While an input is missing, a correct operator may retry for ever, and what the scenario waits for may never happen. So the waits of such a
 run end after ``SETTLE_TIME``, and a timeout is no failure.
 
-A *history* is a variation such as "the Secret is created last". The *scenario* is the user's test function, and a *step* is one of its
-``run_*`` calls. A caller uses ``build``, then ``create`` or ``delete``, and then ``await_repair``.
+A caller uses ``build``, then ``create`` or ``delete``, and then ``await_repair``.
 
-The base class ``Run`` plays the scenario, records its requests in ``trace``, and stores the first failed check in ``finding``. Its
-cluster counts each ``run_*`` call as a step. So the waits here call ``Cluster.run_for(self.cluster, ...)``, which does not count.
-Inside its ``_recording_failure()``, a failure is stored in ``finding`` too. A finding's ``oracle`` is the name of the failed check.
-
-An input's ``key`` is its resource, namespace and name, and ``item.object`` the object as the scenario applies it.
+The base class ``Run`` plays the scenario, records its requests in ``trace``, and stores the first failed check in ``finding``. Its cluster
+counts each ``run_*`` call as a step. So the waits here call ``Cluster.run_for(self.cluster, ...)``, which does not count. Inside its
+``_recording_failure()``, a failure is stored in ``finding`` too.
 """
 
 from collections.abc import Callable

@@ -1,9 +1,7 @@
 """The result of an edit in ``explore --edits``, and the decision whether it shows a bug.
 
-The *sample* is the custom resource under test, and the operator's *children* are the objects that it makes for the sample. An edited
-sample must end as it does in a *new cluster*, in which it was created with the edited *body* (all but its type, metadata and status).
-``comparison.py`` makes those runs, and lists how they differ. A *finding* is a difference that counts as a bug. One that only shows the
-object's *history*, such as a status or a label with a revision number, does not.
+An edited sample must end as it does in a *new cluster*, in which it was created with the edited body. ``comparison.py`` makes those runs,
+and lists how they differ. ``exemptions/table.py`` says which differences are no bugs.
 """
 
 from collections.abc import Sequence

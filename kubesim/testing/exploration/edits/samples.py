@@ -1,9 +1,4 @@
-"""Find the objects that ``explore --edits`` can edit, and the edits that the user's scenario (test function) makes itself.
-
-``explore --edits`` checks that an operator handles an edited object as it handles a new one. An *input* is an object that the scenario
-applies, and a *sample* is an input that is a custom resource. Its *body* is what a user edits: all but its type, metadata and status.
-A *step* is one ``run_*`` call of the scenario.
-"""
+"""Find the objects that ``explore --edits`` can edit, and the edits that the user's scenario (test function) makes itself."""
 
 from typing import NamedTuple
 

@@ -1,8 +1,5 @@
 """Finds the names and field values that a controller generates at random or from the clock, so that ``explore`` does not report them.
 
-The reference run is a run without faults. A variation repeats it with another seed, start time and revision numbers. Whatever differs
-between these runs counts as generated.
-
 A generated value may be anything, but it must be used consistently. For example, if a Secret has a random password, and a ConfigMap
 contains that password in every run without faults, then the Secret's field is a *source* and the ConfigMap's a *copy*. A run with faults
 in which the two differ has a bug.

@@ -8,8 +8,7 @@ A difference is exempt if a correct controller may cause it too. To see why one 
 3. After a fault, another actor's write or a history, the controller gets another hour. ``Reference.lasting_differences`` then also accepts
    the state that a run without faults has an hour later, or reaches if it reconciles its objects in another order.
 
-The *scenario* is the user's test function, and a *step* is one of its ``run_*`` calls. A *sample* is a custom resource that it applies, and
-a *child* an object that a controller makes. In a *new cluster*, the sample is created as it is after an edit.
+A *new cluster* is one in which a sample is created as it is after an edit. ``exploration/__init__.py`` defines the other terms.
 """
 
 import re
