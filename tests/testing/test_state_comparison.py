@@ -6,11 +6,12 @@ import pytest
 
 from kubesim.testing.exploration import causes
 from kubesim.testing.exploration.exemptions.edits import CLAIM_SIZE, is_larger_claim
+from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.frameworks import KopfObserver
 from kubesim.testing.exploration.normalizer import NamePattern
 from kubesim.testing.exploration.stable_values import StableValues
-from kubesim.testing.exploration.state import State
+from kubesim.testing.exploration.state import CRD_RESOURCE, State
 from kubesim.testing.exploration.trace import Write
 from kubesim.testing.search.difference import Difference, FieldChange, Placeholder
 from tests.testing.controllers.kit import make
@@ -24,7 +25,7 @@ def state_after(*objects, resource="secrets", patterns=(), scheduled=()):
         writes.append(Write("operator", "update", resource, obj, 0, len(writes), 0, False, None))
     trace = SimpleNamespace(controller_writes=writes, scenario_writes=[], creations={"u": writes[0]}, scheduled=scheduled)
     trace.kopf = KopfObserver()
-    return State({"nodes": [], "pods": [], "services": [], resource: [objects[-1]]}, trace, Ignore(()), patterns)
+    return State({"nodes": [], "pods": [], "services": [], CRD_RESOURCE: [], resource: [objects[-1]]}, trace, Ignore(()), patterns)
 
 
 @pytest.mark.parametrize(("length", "is_replaced"), [(17, False), (18, True), (20, True), (22, True), (23, False)])
@@ -69,3 +70,39 @@ def test_a_name_is_generated_only_if_it_begins_with_its_prefix(prefix, name, tex
     secret = make("Secret", name)
     secret["metadata"]["generateName"] = prefix
     assert state_after(secret).normalize(name) == text
+
+
+def config_map(**fields):
+    return state_after(make("ConfigMap", "page", **fields), resource="configmaps")
+
+
+def test_a_difference_has_real_values_and_a_report_prints_them():
+    [difference] = compare(config_map(spec={"on": True, "tags": ["b", 2]}), config_map(spec={"on": 1}), Mode.PLAIN)
+    assert difference.kind == "ConfigMap"
+    assert difference.fields == [("spec.on", (True,), (1,)), ("spec.tags", ("b", 2), ())]
+    assert difference.printed().fields == [("spec.on", "True", "1"), ("spec.tags", "'b', 2", None)]
+
+
+STRICT = Mode.PLAIN | Mode.FAULT | Mode.REMAINS
+
+
+@pytest.mark.parametrize(
+    ("expected", "found", "reporting_modes"),
+    [
+        ({"data": {"a": "1"}}, {"data": {"a": "2"}}, STRICT | Mode.EDIT | Mode.EFFECT | Mode.HISTORY),
+        ({"status": {"count": 1}}, {"status": {"count": 2}}, STRICT),
+        ({"status": {"ready": True}}, {"status": {"ready": False}}, STRICT | Mode.READINESS),
+        ({}, {"labels": {"tier": "web"}}, STRICT | Mode.EFFECT),
+        ({"labels": {"tier": "web"}}, {}, STRICT | Mode.EDIT | Mode.EFFECT | Mode.HISTORY),
+        ({"labels": {"revision": "1"}}, {"labels": {"revision": "2"}}, STRICT),
+    ],
+    ids=["data", "status", "readiness", "further label", "lost label", "version label"],
+)
+def test_each_mode_has_its_own_exemptions(expected, found, reporting_modes):
+    assert {mode for mode in Mode if compare(config_map(**expected), config_map(**found), mode)} == {*reporting_modes}
+
+
+@pytest.mark.parametrize(("ready", "is_wrong"), [(True, True), ("True", True), ("NotTrue", False)])
+def test_only_a_true_readiness_has_to_come_back_after_a_repair(ready, is_wrong):
+    states = config_map(status={"ready": ready}), config_map(status={"ready": False})
+    assert bool(compare(*states, Mode.ACTOR, child_name="Secret key", first_child=make("Secret", "key"))) == is_wrong

@@ -80,6 +80,7 @@ def _generated(differences: list[Difference], comparison: Comparison) -> list[Di
     return variations.without_generated(comparison.expected, comparison.found) if variations else differences
 
 
+# A comment that begins with "--" heads a group of rows, and says why the other modes are left out.
 EXEMPTIONS = (
     # -- Chance and timing, which differ between any two runs.
     # The name or address of a Pod's node, if the scheduler has chosen another node. A stale copy is not exempt.
@@ -89,8 +90,9 @@ EXEMPTIONS = (
     # Whatever differs without faults too, under another seed and clock: the name of an object, the name of a list entry, or a value. The
     # objects and entries must still be there, the value must be set, and its copies must match it. See ``generated.py``.
     Exemption("generated", _generated, ALL_MODES),
-    # -- The object that ``explore`` itself has changed. No other mode changes one, except ACTOR, which checks the repair of that object.
-    # A deleted object is missing, and an operator may write an edited sample back in another form. REMAINS lists that form.
+    # -- The object that ``explore`` itself has changed. ACTOR, DELETION, HISTORY and READINESS check that very object, REMAINS lists
+    # it, and FAULT changes none.
+    # A deleted object is missing, and an operator may write an edited sample back in another form.
     Exemption("subject", _objects(lambda each, comparison: each.name == comparison.subject), Mode.PLAIN | Mode.EDIT | Mode.EFFECT),
     # -- Records of the past. PLAIN and FAULT exempt none, since both runs have had the same inputs. REMAINS is there to list them. ACTOR
     # and READINESS have wider rows below.
@@ -108,12 +110,13 @@ EXEMPTIONS = (
     # and READINESS are left out as above.
     # A claim that is larger than expected, since none can shrink. Not in FAULT, where both runs ask for the same sizes.
     Exemption("larger-claim", _objects(edits.is_larger_claim), Mode.EDIT | Mode.HISTORY),
-    # A further label or annotation. An operator merges them, so that other writers' keys survive. Not in FAULT, for the same reason.
+    # A further label or annotation. An operator merges them, so that other writers' keys survive. Not in FAULT: both runs set the same.
     Exemption("merged-label", _fields(edits.is_further_label), Mode.EDIT | Mode.HISTORY),
     # An object that differs only in defaults of the apiserver. A container that is created with the tag "latest" keeps ``imagePullPolicy:
     # Always`` when the tag is patched. Not exempt are a default that copies another field, such as ``targetPort``, and a custom resource.
     Exemption("kept-default", _objects(kept_defaults.has_only_defaults), Mode.FAULT | Mode.EDIT | Mode.HISTORY),
-    # The fields of a Job, which runs once, unless Jobs are all that the operator runs. Not in FAULT: its Job has to be the usual one.
+    # The fields of a Job, which runs once, unless Jobs are all that the operator runs. Not in FAULT, whose Job has to be the usual one.
+    # HISTORY has the wider row that follows.
     Exemption("old-job", _objects(lambda each, comparison: comparison.keeps_jobs and edits.is_old_job(each)), Mode.EDIT),
     # A Job that has run with the inputs of its time, or has cleaned up after a deletion. Only a history takes inputs away for a while.
     Exemption("earlier-job", _objects(lambda each, _: each.kind == "Job" and each.missing_count <= 0), Mode.HISTORY | Mode.READINESS),
