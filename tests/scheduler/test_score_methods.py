@@ -18,6 +18,17 @@ def test_whole_gpus_and_round_requests_leave_no_doubt():
     assert (comparison.scan.resources.method, comparison.scan.resources.doubt_count) == ("ESTIMATE_ANY", 0)
 
 
+def test_single_millicores_on_whole_cores_leave_no_doubt():
+    """Each second Pod brings its node to a whole percent: 961 and 959 millicores are 2 % of 96 cores."""
+    strategy = {"type": "MostAllocated", "resources": [{"name": "cpu", "weight": 1}]}
+    comparison = Comparison(Random(0), (PluginConfig("NodeResourcesFit", 1, {"scoringStrategy": strategy}),))
+    for number in range(70):
+        comparison.both("add_node", node(f"n{number}", "96", "1Ti"))
+    for milli in (961, 959, 963, 957):
+        comparison.assert_same_placement(pod("web", f"{milli}m", "1Gi"), 1)
+    assert comparison.scan.resources.doubt_count == 0
+
+
 def test_weights_that_overflow_an_int32_take_the_python_cycle():
     comparison = Comparison(Random(0), (PluginConfig("NodeResourcesFit", 2**31 - 1), PluginConfig("NodeResourcesBalancedAllocation")))
     for number in range(10):

@@ -23,9 +23,11 @@
 #define SCORED_MAX ((int64_t)1 << 46)
 #define PAIR_MAX ((int64_t)1 << 43)
 
+enum { PERCENT_BITS = 16, WHOLE_NODE = SCORE_MAX << PERCENT_BITS, BIAS = 4 }; /* the shares of kernels_estimated.h */
+
 enum {
     PLUGIN_WEIGHTS_MAX = 1 << 24, /* with this sum of the two plugins' weights, a total still fits in an int32 */
-    GRAINS_MAX = (1 << PERCENT_BITS) / (2 * BIAS), /* 8,192; see is_coarse() */
+    STEPS_MAX = (1 << PERCENT_BITS) / (2 * BIAS), /* 8,192; see is_coarse() */
 };
 
 typedef struct {
@@ -41,6 +43,8 @@ typedef struct {
     Usage nominal;       /* with upstream's defaults for containers that request none; NULL except for cpu and memory */
     int64_t largest;     /* the largest amount ever stored; INT64_MAX once one was negative */
     int64_t grain;       /* the greatest common divisor of all amounts ever stored, as long as the resource is coarse */
+    int64_t node_grain;  /* the same for the allocatable amounts alone */
+    int is_fine;         /* the resource is not coarse, which is final; see is_coarse() */
     int is_on_all_nodes; /* every node so far has had this resource */
     int nominal_differs; /* `nominal` has differed from `real` on some row */
 } Amounts;
@@ -58,10 +62,6 @@ static inline void init_amounts(Amounts *amounts, void *memory, ptrdiff_t capaci
     if (has_nominal) amounts->nominal = (Usage){doubles + 2 * capacity, floats + 2 * capacity};
 }
 
-/* Whether all amounts are multiples of one grain, and none has more than GRAINS_MAX grains. For example, whole GPUs are coarse, and so
- * are multiples of 50 millicores on nodes of up to 400 cores. kernels_estimated.h says why such a resource is never in doubt. */
-static inline int is_coarse(uint64_t largest, uint64_t grain) { return largest / GRAINS_MAX < grain; }
-
 static inline int64_t greatest_common_divisor(int64_t one, int64_t other) {
     /* Usually `other` is the grain, and divides `one`. On older processors, a division of doubles shows that much faster. */
     if (other > 0 && one < FIT_MAX && (int64_t)((double)one / other) * other == one) return other;
@@ -73,12 +73,40 @@ static inline int64_t greatest_common_divisor(int64_t one, int64_t other) {
     return one;
 }
 
+/* Whether multiples of `grain` divide a percent of each node into at most STEPS_MAX steps. kernels_estimated.h says why such a resource
+ * is never in doubt. A percentage is 100 * amount / allocatable, so its steps are gcd(100 * grain, allocatable) / allocatable.
+ * For example, single millicores on nodes of whole cores have a gcd of 100 or more, and are coarse on nodes of up to 819 cores. */
+static inline int is_coarse(const Amounts *amounts, int64_t grain) {
+    const int64_t divisor_min = amounts->largest / STEPS_MAX + 1;
+    if (grain >= divisor_min || !grain) return 1; /* which also keeps the product below from overflowing */
+    return grain * greatest_common_divisor(amounts->node_grain / grain, SCORE_MAX) >= divisor_min;
+}
+
+/* Whether the resource stays coarse with a request that is not stored. */
+static inline int is_coarse_with(const Amounts *amounts, int64_t request) {
+    if (amounts->is_fine) return 0;
+    const int64_t grain = greatest_common_divisor(request, amounts->grain);
+    return grain == amounts->grain || is_coarse(amounts, grain);
+}
+
 /* Update `largest` and `grain` for an amount that is being stored. */
 static inline void note_amount(Amounts *amounts, int64_t amount) {
-    if (amount < 0) amounts->largest = INT64_MAX;
-    else if (is_coarse(amounts->largest, amounts->grain) || !amounts->grain)
-        amounts->grain = greatest_common_divisor(amount, amounts->grain);
-    if (amount > amounts->largest) amounts->largest = amount;
+    const int is_largest = (uint64_t)amount > (uint64_t)amounts->largest; /* as a negative amount always is */
+    if (is_largest) amounts->largest = amount < 0 ? INT64_MAX : amount;
+    if (amounts->is_fine) return;
+    const int64_t grain = greatest_common_divisor(amount, amounts->grain);
+    if (grain == amounts->grain && !is_largest) return;
+    amounts->grain = grain;
+    amounts->is_fine = amount < 0 || !is_coarse(amounts, grain);
+}
+
+static inline void note_allocatable(Amounts *amounts, int64_t allocatable) {
+    note_amount(amounts, allocatable);
+    if (amounts->is_fine) return;
+    const int64_t node_grain = greatest_common_divisor(allocatable, amounts->node_grain);
+    if (node_grain == amounts->node_grain) return;
+    amounts->node_grain = node_grain;
+    amounts->is_fine = !is_coarse(amounts, amounts->grain);
 }
 
 static inline void set_usage(const Amounts *amounts, Usage usage, ptrdiff_t row, double used) {
@@ -91,7 +119,7 @@ static inline void set_amounts(Amounts *amounts, ptrdiff_t row, int64_t allocata
     if (allocatable != amounts->allocatable[row]) {
         amounts->allocatable[row] = allocatable;
         amounts->unit[row] = allocatable > 0 ? (double)WHOLE_NODE / allocatable : 0;
-        note_amount(amounts, allocatable);
+        note_allocatable(amounts, allocatable);
     }
     amounts->is_on_all_nodes &= allocatable > 0;
     if (used) note_amount(amounts, used);
@@ -107,8 +135,7 @@ static inline void set_amounts(Amounts *amounts, ptrdiff_t row, int64_t allocata
 /* Fill a term with a resource's arrays and the Pod's request. With `is_nominal`, it reads the nominal usage. */
 static inline void set_term(Term *term, const Amounts *amounts, int64_t request, int32_t weight, int is_nominal) {
     const Usage *usage = is_nominal && amounts->nominal_differs ? &amounts->nominal : &amounts->real;
-    const int is_certain = is_coarse(amounts->largest, amounts->grain)
-        && is_coarse(amounts->largest, greatest_common_divisor(request, amounts->grain));
+    const int is_certain = is_coarse_with(amounts, request);
     term->allocatable = amounts->allocatable;
     term->unit = amounts->unit;
     term->used = usage->used;

@@ -29,31 +29,25 @@ enum {
 };
 enum { LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO }; /* the scoring strategies of NodeResourcesFit */
 
-/* A *share* is a fraction of a node's allocatable amount, in 65,536ths of a percent. The kernels estimate scores from float32 shares.
- * For example, 5 of 8 cores are the share 62.5 * 65,536: its high bits are the score 62, and its low 16 bits the fraction 0.5.
- *
- * Rounding errors are smaller than BIAS. With BIAS added, an estimate is thus always too high, but by less than 2 * BIAS.
- * So 62 * 65,536 + 8 surely scores 62, while 62 * 65,536 + 3 is *in doubt*: the exact score may be 61 (kernels_estimated.h). */
-enum { PERCENT_BITS = 16, WHOLE_NODE = SCORE_MAX << PERCENT_BITS, BIAS = 4 };
-
 /* A *term* is one resource, such as cpu, in the filter or in a score: what each node has of it, and what the Pod requests. */
 typedef struct {
     const double *allocatable; /* each row's allocatable amount */
     const double *used;        /* the sum of the requests of each row's Pods */
-    const float *unit;         /* each row's share for an amount of 1; 0 on a node without the resource */
-    const float *free;         /* each row's free share plus BIAS; -1 on a node without the resource */
     double request;            /* what the Pod requests */
-    float rounded_request;     /* the same in float32, for the estimates */
-    int32_t weight;            /* the resource's weight in the score of NodeResourcesFit */
-    int32_t margin_mask;       /* an estimate with none of these bits is in doubt; coarse amounts, such as whole GPUs, never are */
-    int is_on_all_nodes;       /* every node has the resource */
     int64_t largest;           /* no amount on a node, and no request, exceeds this */
+    int32_t weight;            /* the resource's weight in the score of NodeResourcesFit */
+    int is_on_all_nodes;       /* every node has the resource */
+    /* The same amounts in float32, for a faster first pass. kernels_estimated.h describes these fields. */
+    const float *unit;
+    const float *free;
+    float rounded_request;
+    int32_t margin_mask;
 } Term;
 
 /* The methods of computing the scores of a Query. All give the same result. */
 enum {
     EXACT,           /* in float64 */
-    ESTIMATE_ANY,    /* in float32, and in float64 only where that leaves a doubt */
+    ESTIMATE_ANY,    /* in float32, and in float64 only where rounding may have changed a score */
     ESTIMATE_PAIR,   /* the same, but faster: both scores read the same two resources with equal weights */
     ESTIMATE_TRIPLE, /* likewise for three scored resources that the Pod requests, such as cpu, memory and GPUs */
 };

@@ -7,17 +7,22 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 
 cdef extern from "kernels.h" nogil:
     enum:
-        BLOCK_ROWS, GROUP_ROWS, TERMS_MAX, SCORE_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO, NO_ROOM
+        BLOCK_ROWS, GROUP_ROWS, TERMS_MAX, SCORE_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO, NO_ROOM, ESTIMATE_PAIR
 
     ctypedef struct Term:  # one resource: the nodes' amounts, and the Pod's request
-        pass
+        const double *allocatable  # this and the other arrays are those of the resource's ``Amounts``
+        const double *used
+        const float *unit
+        const float *free
+        double request
+        float rounded_request
 
     ctypedef struct Query:  # the input of NodeResourcesFit and NodeResourcesBalancedAllocation for one Pod
         const double *slots  # how many more Pods each row allows
         double slots_min     # rows with fewer slots are infeasible
         const int32_t *base  # each row's balance score without the Pod, or NO_ROOM if it has too few slots
         int64_t allocation_weight, balance_weight
-        int strategy, fit_count, allocation_count, balance_count, scores_change, method
+        int strategy, fit_count, allocation_count, balance_count, scores_change, method, is_pair
         Term *fit         # the resources that the filter of NodeResourcesFit checks
         Term *allocation  # those that it scores
         Term *balance     # those that NodeResourcesBalancedAllocation scores
@@ -63,14 +68,19 @@ cdef extern from "kernels.h" nogil:
 cdef extern from "amounts.h" nogil:
     ctypedef struct Usage:
         double *used
+        float *free
 
     ctypedef struct Amounts:  # one resource on all rows
         double *allocatable
+        float *unit
         Usage real
+        bint is_on_all_nodes
 
     # The *nominal* usage counts a default for containers that request no cpu or memory. The ``real`` usage has only the stated requests.
     size_t amounts_bytes(ptrdiff_t capacity, bint has_nominal)
     void init_amounts(Amounts *, void *memory, ptrdiff_t capacity, bint has_nominal)
+    void note_amount(Amounts *, int64_t amount)
+    void set_usage(const Amounts *, Usage, ptrdiff_t row, double used)
     void set_amounts(Amounts *, ptrdiff_t row, int64_t allocatable, int64_t used, int64_t nominal)
     void set_term(Term *, const Amounts *, int64_t request, int32_t weight, bint is_nominal)
     bint choose_method(Query *)

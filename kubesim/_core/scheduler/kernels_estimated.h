@@ -8,13 +8,18 @@
  * Its `base`, here also called `before`, is each row's balance without the Pod, or NO_ROOM (-1) if the row can take no further Pod.
  * choose_method() in amounts.h selects one of the three ESTIMATE loops, and puts the terms in the order that the loop expects.
  *
- * Everything follows from the share of a node that stays free with the Pod, in 65,536ths of a percent:
+ * A *share* is a fraction of a node's allocatable amount, in 65,536ths of a percent (PERCENT_BITS), and WHOLE_NODE is all of it. For
+ * example, 5 of 8 cores are the share 62.5 * 65,536: its high bits are the score 62, and its low 16 bits the fraction 0.5.
+ * For each row, a Term has `unit`, the share of an amount of 1, and `free`, the free share plus BIAS. They are 0 and -1 on a node without
+ * the resource. BIAS is a tiny share that keeps an estimate above the exact value despite rounding errors.
+ *
+ * Everything follows from the share of a node that stays free with the Pod:
  *
  *   exact    = WHOLE_NODE * (allocatable - used - request) / allocatable
- *   estimate = trunc(free - unit * request),  with unit = WHOLE_NODE / allocatable and free = unit * (allocatable - used) + BIAS
+ *   estimate = trunc(free - unit * rounded_request),  with unit = WHOLE_NODE / allocatable and free = unit * (allocatable - used) + BIAS
  *
  * The Pod fits if exact >= 0, and LeastAllocated scores floor(exact / 65,536). For example, an estimate of 37.5 % surely scores 37.
- * One of 37.00005 % is in doubt, since the exact share may be just below 37 %.
+ * One of 37.00005 % is *in doubt*, since the exact share may be just below 37 %.
  *
  * THE ERROR. Where the Pod fits, every share is at most WHOLE_NODE + BIAS < 2^23. In float32, rounding such a share changes it by at most
  * 0.25, and rounding one of its factors by at most 2^-24 * WHOLE_NODE < 0.4. Five values are rounded: the factors `unit` and `request`, and
@@ -27,9 +32,9 @@
  * THE DOUBT. A negative estimate therefore never fits. And if an estimate is 8 or more above a whole percent, `exact` lies strictly between
  * that percent and the next. Only the other estimates, 8 in 65,536, are in doubt: their *margin*, estimate & margin_mask, is 0.
  *
- * Round amounts often hit a whole percent, as 2 of 8 GPUs do. A resource is *coarse* if all its amounts are multiples of one grain,
- * and none has more than GRAINS_MAX grains (amounts.h). For such a resource, `exact` is either a whole percent or
- * at least 65,536 / GRAINS_MAX = 8 away from one. The estimate then always has the right percent, and the mask leaves no doubt.
+ * Round amounts often hit a whole percent, as 2 of 8 GPUs do. A resource is *coarse* if its amounts divide a percent of each node into at
+ * most STEPS_MAX equal steps (amounts.h). For such a resource, `exact` is either a whole percent or at least 65,536 / STEPS_MAX = 8 away
+ * from one. The estimate then always has the right percent, and the mask leaves no doubt.
  *
  * The balance is 100 - |exact0 - exact1| / 131,072, rounded down. The estimates' distance is off by less than 2.6 + 1.6, so a balance is in
  * doubt within 8 of a whole number. That holds for coarse resources too, since upstream's own rounding in float64 decides there. */

@@ -14,6 +14,8 @@ SCALES = {
     "round": {"cpu": (100, 960), "memory": (2**28, 2048)},
     "at the limit of round": {"cpu": (7, 8191), "memory": (2**20, 8191)},
     "just beyond it": {"cpu": (7, 30_000), "memory": (2**20, 60_000)},
+    "at the limit of whole percents": {"cpu": (1, 819_100), "memory": (2**20, 819_100)},
+    "beyond whole percents": {"cpu": (1, 3_000_000), "memory": (2**20, 3_000_000)},
     "odd": {"cpu": (1, 200_000), "memory": (1, 2**40)},
     "very large": {"cpu": (1, 2**33), "memory": (1, 2**45)},
 }
@@ -25,8 +27,9 @@ def rounding_scene(seed):
     scale = rng.choice(list(SCALES.values()))
     comparison = Comparison(rng, resource_plugins(rng))
     request = {resource: rng.randint(1, most // 20) for resource, (_, most) in scale.items()}
+    round_share = rng.choice([0.5, 1])  # of the nodes. If all are round, far finer amounts leave no doubt
     for number in range(rng.choice([5, 64, 130, 330])):
-        add_node_near_boundaries(comparison, rng, f"n{number}", scale, request)
+        add_node_near_boundaries(comparison, rng, f"n{number}", scale, request, is_round=rng.random() < round_share)
     amounts = quantities(scale, request)
     plain = pod("plain", **amounts)
     without_memory = pod("without-memory", amounts["cpu"])
@@ -60,10 +63,10 @@ def quantities(scale, grains):
     return {"cpu": f"{grains['cpu'] * scale['cpu'][0]}m", "memory": str(grains["memory"] * scale["memory"][0])}
 
 
-def add_node_near_boundaries(comparison, rng, name, scale, request):
+def add_node_near_boundaries(comparison, rng, name, scale, request, is_round):
     """With the request, each resource of the node is on or beside a whole percent, or the two differ by about an even percentage."""
     sizes = {resource: rng.randint(most // 8, most) for resource, (_, most) in scale.items()}
-    if rng.random() < 0.5:  # a whole percent is then a whole amount
+    if is_round:  # a whole percent is then a whole amount
         sizes = {resource: size // 100 * 100 for resource, size in sizes.items()}
     offset = rng.choice([0, rng.random()])
     used = {}
