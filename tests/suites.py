@@ -31,6 +31,7 @@ CORE_PROPERTIES = (
     "tests/property/test_waiting.py",
     "tests/scheduler/test_backlog_frontiers.py",
     "tests/property/test_array_loop.py",
+    "tests/property/test_score_index.py",
     "tests/property/test_quorum_machine.py",
     "tests/property/test_restarts.py",
     "tests/property/test_ha_control_plane.py",

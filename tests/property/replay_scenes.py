@@ -11,7 +11,7 @@ from tests.scheduler import random_clusters
 
 GPU = "nvidia.com/gpu"
 # What a scene is sure to have. It draws the other features that the array loop plays beside that one.
-THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo")
+THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large")
 QUEUES = (
     "fifo",
     "sjf",
@@ -68,6 +68,9 @@ class Draws:
         self.rng, self.theme = np.random.default_rng(seed), theme
         self.node_count = int(self.one_of([1, 2, 3, 5, 8, 20, 70, 130, 330], p=[0.1, 0.15, 0.2, 0.2, 0.15, 0.1, 0.05, 0.03, 0.02]))
         self.job_count = int(self.one_of([20, 60, 150, 400])) if self.node_count < 70 else 3 * self.node_count + 100
+        if theme == "large":  # enough nodes for a sample of several blocks, but few jobs, since the general loop is slow
+            self.node_count = int(self.one_of([101, 128, 200, 270]))
+            self.job_count = 260
         self.has_gangs = theme == "gangs" or (theme in ("queue", "progress") and self.chance(0.5))
         is_plain = theme in ("plain", "fifo")
         self.has_priorities = not self.has_gangs and (theme == "priorities" or (not is_plain and self.chance(0.4)))
@@ -75,6 +78,8 @@ class Draws:
         self.has_gpus = self.has_shares or self.chance(0.3)
         self.mean_seconds = self.one_of([0.004, 0.004, 1, 30, 900])
         self.cores_N = np.resize([8, 16, 32] if self.chance(0.5) else [16], self.node_count)
+        if theme == "large" and self.chance(0.5):  # so that those jobs fill the nodes
+            self.cores_N //= 8
 
     def chance(self, probability):
         return self.rng.random() < probability
@@ -96,7 +101,21 @@ class Draws:
             metadata = {"name": f"n{numbers[row]}", "labels": {"size": f"c{cores}", "topology.kubernetes.io/zone": f"z{row % 3}"}}
             spec = {"taints": [{"key": "kept", "effect": "NoSchedule"}]} if has_taints and row % 5 == 2 else {}
             nodes.append({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}})
+        if self.theme == "large":
+            self.vary(nodes)
         return nodes
+
+    def vary(self, nodes):
+        """Draw what decides the order of a sample, and what the index of the best nodes cannot serve."""
+        if self.chance(0.6):  # a sample takes a node of each zone in turn
+            zones = np.sort(self.rng.integers(0, self.one_of([2, 3, 40]), len(nodes)))
+            for node, zone in zip(nodes, zones):
+                node["metadata"]["labels"]["topology.kubernetes.io/zone"] = f"z{zone}"
+        if self.chance(0.2):
+            for row, node in enumerate(nodes):
+                node["status"]["allocatable"]["memory"] = f"{60_000 + row}Mi"
+        elif self.chance(0.2):
+            nodes[-1]["status"]["allocatable"]["memory"] = "0"
 
     def times(self, size_J):
         grain = self.one_of([1e-6, 0.0005, 0.0005, 0.001, 1 if self.mean_seconds >= 1 else 0.002])
@@ -141,7 +160,8 @@ class Draws:
             point, name = self.one_of([("score", "NodeResourcesBalancedAllocation"), ("score", "*"), ("postFilter", "DefaultPreemption")])
             profile["plugins"] = {point: {"disabled": [{"name": name}]}}
         backoff = {"podInitialBackoffSeconds": 2, "podMaxBackoffSeconds": 60} if self.chance(0.3) else {}
-        return configure_scheduler({"profiles": [profile], **backoff})
+        percentage = self.one_of([0, 0, 70, 100]) if self.theme == "large" else 0  # 0 lets the size of the cluster decide
+        return configure_scheduler({"profiles": [profile], "percentageOfNodesToScore": percentage, **backoff})
 
     def short_periods(self):
         """Return a configuration with small batches. Beside short jobs, its flushes are on the grid, and so meet other events."""
@@ -195,7 +215,7 @@ class Draws:
             options["until"] = self.until(jobs["arrival"])
         if self.chance(0.2):
             options["kubernetes_version"] = self.one_of(["1.34", "1.35", "1.36" if self.has_gangs else "1.37"])
-        if self.chance(0.4):
+        if self.chance(0.6 if self.theme == "large" else 0.4):
             options["scheduler_config"] = self.scheduler()
         elif self.chance(0.5):
             options["scheduler_config"] = self.short_periods()

@@ -1,6 +1,6 @@
 """Play a scene in the array loop and in the general loop, and report the first thing that differs."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import fields
 from itertools import zip_longest
 from math import inf
@@ -18,6 +18,8 @@ from tests.studies.modes import general_loop
 
 SHOWN_MAX = 8  # of the nodes, and of the neighbouring jobs
 TIMES = ("created", "bound", "ready", "ended")
+# With 300, searches cost about as much as a full pass, so the loop often changes its way. None keeps the true number.
+PRETENDED_NODE_COUNTS = (None, 300, 100_000)
 JOB_INPUTS = ("arrival", "duration", "time_limit", "pods", "gang", "priority", "cpu", "memory", "gpu")
 
 
@@ -31,15 +33,23 @@ class Played(NamedTuple):
 
 
 def play(scene, seed):
-    """Run to the end. With an odd seed, the array loop is interrupted every few events."""
+    """Run to the end. With an odd seed, the array loop is interrupted every few events. Most seeds make it use its index."""
     options = dict(scene.options)
     jobs = workload.read_workload(scene.jobs, until=options.pop("until", None))
     run = jobs.start(jobs.configure({"nodes": scene.nodes, **options}), seed)
     if isinstance(run.player, ArrayPlayer) and seed % 2:
         run.player.work_per_slice = seed % 20
+    pretend_a_size(run.player, seed)
     slices = []
     results = run.finish(lambda: slices.append(run.player.now_ns))
     return Played(results, [{"digest": run.digest}], run.player, len(slices))
+
+
+def pretend_a_size(player, seed):
+    """Let the array loop use its index of the best nodes as on a large cluster, which the general loop would take long to play."""
+    node_count = PRETENDED_NODE_COUNTS[seed % len(PRETENDED_NODE_COUNTS)]
+    if isinstance(player, ArrayPlayer) and node_count:
+        player.assume_node_count(node_count)
 
 
 def step_through(scene, seed):
@@ -48,6 +58,7 @@ def step_through(scene, seed):
     seen = []
     stepped = kubesim.SteppedReplay(scene.jobs, scene.nodes, seed, **scene.options)
     decision = stepped.reset()
+    pretend_a_size(stepped._player, seed)
     while decision is not None:
         rows = decision.feasible.nonzero()[0].tolist()
         waits = (stepped.total_wait_seconds, stepped.wait_seconds)
@@ -122,7 +133,10 @@ def shortcuts_of(played):
     player = played.player
     pods = played.results.pods
     counts = player.shortcut_counts()
+    index = Counter(player.index_counts())
     is_fifo = player.keeps_arrival_order
+    is_sampled = player.shared_plan.sample_size < player.shared_plan.row_count
+    has_zones = is_sampled and len(player.shared_plan.piece_blocks) >= len(player.shared_plan.first_pieces)
     has_logged_waits = player.has_completed_all and len(pods) == player.trace.job_count
     other_exit_count = np.isfinite(pods.array("ended")).sum() - counts["lone_exit"]
     timeout_count = pods["reason"].count("DeadlineExceeded")
@@ -146,6 +160,19 @@ def shortcuts_of(played):
         "fifo: interrupted": is_fifo and played.slice_count > len(pods),
         "a query that is kept": 0 < counts["built_query"] < player.placed_count,
         "a query that is built again": counts["built_query"] > 1,
+        "a sample that leaves nodes unscored": is_sampled and player.shared_plan.row_count > 128,
+        "a sample in another order than the rows": has_zones,
+        "a sample that finds no node": is_sampled and player.rejected_count,
+        "index: a best node": index["found_row"],
+        "index: no node": index["found_no_row"],
+        "index: beside nominated Pods": index["found_row"] and player.preempting_count,
+        "index: shared GPUs": index["found_row"] and player.shared_plan.shares_gpus,
+        "index: a search that gives up": index["gave_up"],
+        "index: dearer than the cache or a full pass": index["too_costly"] and index["found_row"],
+        "index: a score for another resource": index["other_resource"],
+        "index: a score that is not linear": index["no_linear_score"],
+        "index: too many kinds of node": index["too_many_kinds"],
+        "index: a node without memory": index["missing_resource"],
         "waits from the log": has_logged_waits,
         "waits from a log in another order": has_logged_waits and pods["job"] != played.results.jobs["name"],
     }

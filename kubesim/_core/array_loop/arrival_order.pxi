@@ -3,6 +3,14 @@
 #
 # The queue is then a range of the trace: the jobs that have arrived and have no attempt yet. The first of them is its *head*. A Pod is
 # created only once it fits, and the watch has no latency, so it needs neither events nor the scheduling queue. A *row* is a node's index.
+# ``ArrayLoop.keep_arrival_order`` lists the conditions.
+#
+# For example, two nodes of 8 cores are full, and the head needs 4 cores:
+#
+#     10 s   A Pod of 2 cores exits on row 0. The head does not fit there, and row 1 has not changed, so no row is scored.
+#     12 s   A Pod of 4 cores exits on row 1. That is the only row on which the head can fit, so it starts there, again without scores.
+#
+# If another Pod had exited on row 0 at 12 s too, both rows might fit. That exit would run first, and the scheduler would then choose.
 
 
 cdef bint can_start_all(TraceView view, Chooser chooser) except -1:
@@ -49,12 +57,15 @@ cdef inline Py_ssize_t wait_for_room(ArrayLoop loop, Instant instant, const Shap
             break
         if instant.is_stopped or instant.work_left <= 0:
             return NO_ROW
-    if loop.kubelets.exit_ns <= instant.now_ns:  # another exit of this instant may free a better row
+    # The Pod now fits on this row, and on no other. But another exit of this instant may free a better one.
+    if loop.kubelets.exit_ns <= instant.now_ns:
         loop.marks.fifo_met_exit += 1
         return NO_ROW
-    if loop.plan.sample_size == 1:  # as without score plugins. The search stops at this row, and the next one must begin after it
+    # Skipping the scheduler's choice must leave the chooser as that choice would. One row needs no random number. A search for a sample
+    # of several rows would go once round all rows, and end where it began. But without score plugins, the sample is one row: that search
+    # would stop at this row, and the next would begin after it. So it must run.
+    if loop.plan.sample_size == 1:
         return NO_ROW
-    # With one feasible row, the scheduler would draw no number, and its search for a larger sample would end where it began.
     loop.marks.fifo_only_row += 1
     return row
 

@@ -3,11 +3,25 @@
 # A *row* is the index of a node. A set of rows (suffix ``_B``) has one word for each *block* of 64 rows. A Pod's *shape* is its requests,
 # priority and allowed rows. A row's *total* is 0 if the shape does not fit there, and otherwise 1 plus its score.
 #
-# Totals are cached by shape. If many equal Pods arrive, the first two are scored on all rows. Each later one is scored again only around
-# the row that its predecessor took. ``Nodes.version`` counts the changes to rows, and so tells which totals are out of date.
+# There are three ways to the best rows, and all find the same:
+#
+# 1. With ``percentageOfNodesToScore``, only the blocks are scored from which the sample is taken.
+# 2. Otherwise, on a large cluster, the index of score_index.pyx scores only the rows that can win, unless it expects that to be slower.
+# 3. Otherwise all rows are scored.
+#
+# The first and the last cache their totals by shape. If many equal Pods arrive, the first two are scored on all rows. Each later one is
+# scored again only around the row that its predecessor took. ``Nodes.version`` counts the changes to rows, and so tells which totals are
+# out of date.
 
 cdef enum:
-    CACHE_BITS = 8  # the hash table of shapes has 2^8 entries
+    CACHE_BITS = 8       # the hash table of shapes has 2^8 entries
+    INDEXED_MIN = 257    # a run with fewer nodes or Pods gets no index
+    CHANGES_MAX_SHARE = 16  # updating the totals of one row in this many costs more than scoring all rows
+
+
+cdef struct BlockStamp:  # when a sample has last scored a block
+    int64_t cache_number
+    int64_t scored_at
 
 
 cdef struct Cache:  # what is known about one shape on all rows. Only the blocks that have changed since are evaluated again
@@ -15,6 +29,9 @@ cdef struct Cache:  # what is known about one shape on all rows. Only the blocks
     int64_t number         # unique for each shape that has taken this entry
     int64_t scored_at      # the value of ``Nodes.version`` for which ``totals`` holds, or -1
     int64_t diagnosed_at   # likewise for ``verdict_B``, which diagnosis.pxi fills when a Pod fits nowhere
+    int64_t asked_at       # likewise when this shape last came, or -1. Only a run with an index sets it
+    int64_t change_count   # a moving mean of the changes to rows between two Pods of this shape
+    BlockStamp *stamp_B    # when a sample has scored each block, which may be after ``scored_at``; NULL unless the run samples
     Totals totals          # on which rows the requests fit, and the score of each
     Verdict *verdict_B     # for each block, why its rows refuse the shape; NULL until this entry has its arrays
 
@@ -37,6 +54,9 @@ cdef class Chooser:
     cdef uint64_t *rows_B       # the rows that are still in question for the current Pod
     cdef uint64_t *scratch_B    # another set of rows, for use within one method
     cdef Py_ssize_t next_start  # where in the search order the next sample begins
+    cdef bint samples           # whether a sample has fewer rows than the cluster
+    cdef ScoreIndex index       # None until ``prepare``, and in a small run. ``scores.index`` is the same if it can serve the run
+    cdef Py_ssize_t assumed_row_count  # the size of the cluster, by which the run decides about the index; 0 if it has few Pods
 
     def __cinit__(self, Nodes nodes, TraceView view, Memory memory, kernel):
         self.view = view
@@ -46,6 +66,8 @@ cdef class Chooser:
         self.kernel = kernel
         self.rows_B = <uint64_t *> memory.zeroed(2 * set_bytes(nodes.block_count))
         self.scratch_B = self.rows_B + nodes.block_count
+        self.samples = self.plan.sample_size < self.plan.row_count
+        self.assumed_row_count = self.plan.row_count if view.pod_count >= INDEXED_MIN else 0
         if nodes.block_count > 1:
             self.caches = <Cache *> memory.zeroed(sizeof(Cache) << CACHE_BITS)
 
@@ -53,8 +75,14 @@ cdef class Chooser:
         """Create the scores and the random stream at their first use. A run in which the user chooses every node needs neither."""
         if self.scores is None:
             with gil:
-                self.scores = Scores(self.nodes, self.view, self.memory)
-                self.stream = self.kernel.rng(self.plan.stream_name) if self.plan.stream_name else None
+                self.create_parts()
+
+    cdef int create_parts(self) except -1:
+        self.scores = Scores(self.nodes, self.view, self.memory)
+        self.stream = self.kernel.rng(self.plan.stream_name) if self.plan.stream_name else None
+        if self.assumed_row_count >= INDEXED_MIN and not self.samples:
+            self.index = ScoreIndex(self.plan.row_count, self.nodes.width - 1, self.assumed_row_count)
+            self.scores.offer_to(self.index)
 
     cdef inline int find_cache(self, const Shape *shape) except -1 nogil:
         """Point ``cache`` at what is known about a shape.
@@ -70,6 +98,7 @@ cdef class Chooser:
             cache.number = self.cache_count
             cache.scored_at = -1
             cache.diagnosed_at = -1
+            cache.asked_at = -1
             self.scratch.number = self.cache_count
             self.scratch.scored_at = -1
             self.scratch.diagnosed_at = -1
@@ -77,96 +106,220 @@ cdef class Chooser:
         if cache.verdict_B == NULL:
             init_totals(&cache.totals, self.memory.zeroed(totals_bytes(self.nodes.size)), self.nodes.size)
             cache.verdict_B = <Verdict *> self.memory.zeroed(self.nodes.block_count * sizeof(Verdict))
+            if self.samples:
+                cache.stamp_B = <BlockStamp *> self.memory.zeroed(self.nodes.block_count * sizeof(BlockStamp))
         self.cache = cache
 
-    cdef inline void update_totals(self, const Shape *shape) noexcept nogil:
-        """Score all rows for a new cache. Otherwise score, in each block, the rows from the first to the last changed one."""
-        cdef Py_ssize_t block, first_row, last_row
-        cdef uint64_t rows
+    cdef inline int begin(self, const Shape *shape) except -1 nogil:
+        """Prepare to score rows for a Pod."""
+        self.prepare()
+        self.find_cache(shape)
         self.scores.catch_up()
         self.scores.set_shape(shape)
-        if self.cache.scored_at < 0:
-            self.scores.score(&self.cache.totals, 0, self.plan.row_count - 1)
-        else:
-            for block in range(self.nodes.block_count):
-                rows = self.nodes.changed_rows(block, self.cache.scored_at)
-                if rows:
-                    last_row = (block + 1) * BLOCK_ROWS - 1 - leading_zeros(rows)
-                    first_row = take_row(&rows, block)  # removes the first row from the set
-                    self.scores.score(&self.cache.totals, first_row, last_row)
-        self.cache.scored_at = self.nodes.version
+
+    cdef Py_ssize_t choose(self, const Shape *shape) except -2 nogil:
+        """Return the scheduler's row for a Pod, or NO_ROW. It draws a number only if several rows are best."""
+        cdef Py_ssize_t tie_count
+        self.begin(shape)
+        if self.samples:
+            return self.best_row(draws=True) if self.take_sample(shape) else NO_ROW
+        if self.scores.index is not None:
+            tie_count = self.ask_index(shape)
+            if tie_count != NO_ANSWER:
+                return self.break_tie(tie_count, draws=True) if tie_count else NO_ROW
+        return self.best_row(draws=True) if self.score_all(shape) else NO_ROW
 
     cdef bint filter(self, const Shape *shape, bint is_scored) except -1 nogil:
         """Set ``rows_B`` to the rows on which a Pod fits, and return whether there are any.
 
-        With ``is_scored``, also bring the totals in ``cache`` up to date, which ``select`` needs.
+        With ``is_scored``, also bring the totals of all rows up to date, which ``select`` and ``best_row`` need.
         """
         cdef const uint64_t *allowed_B = self.nodes.allowed_B(shape)
-        cdef uint64_t rows, contested
+        cdef uint64_t rows
         cdef uint64_t any_rows = 0
-        cdef Py_ssize_t block, row
+        cdef Py_ssize_t block
         if is_scored:
-            self.prepare()
-            self.find_cache(shape)
-            self.update_totals(shape)
+            self.begin(shape)
+            return self.score_all(shape)
         for block in range(self.nodes.block_count):
-            if is_scored:
-                rows = self.cache.totals.fits[block] & allowed_B[block]
-            else:
-                # ``request_C`` has a request per resource. ``plane_now`` selects the room that this priority has without preemption.
-                rows = rows_with_room(self.nodes, shape.request_C, plane_now(shape.info), block, allowed_B[block], NULL)
-            if shape.gpu_milli:  # Pods share GPUs, so this request, in thousandths, must also fit on the row's single GPUs
-                rows = self.nodes.rows_at_least(self.nodes.gpu_room_N, shape.gpu_milli, block, rows)
-            contested = rows & self.nodes.nominated_B[block]  # the totals ignore nominated Pods, so check their rows again
-            while contested:
-                row = take_row(&contested, block)
-                if not self.nodes.fits(row, shape):
-                    rows ^= row_bit(row)
-            self.rows_B[block] = rows
-            any_rows |= rows
+            # ``request_C`` has a request per resource. ``plane_now`` selects the room that this priority has without preemption.
+            rows = rows_with_room(self.nodes, shape.request_C, plane_now(shape.info), block, allowed_B[block], NULL)
+            self.rows_B[block] = self.passing_rows(shape, block, rows)
+            any_rows |= self.rows_B[block]
         return any_rows != 0
 
-    cdef Py_ssize_t choose(self, const Shape *shape) except -2 nogil:
-        """Return the scheduler's row for a Pod, or NO_ROW."""
-        return self.select() if self.filter(shape, is_scored=True) else NO_ROW
-
-    cdef Py_ssize_t select(self) noexcept nogil:
-        """Return the scheduler's choice among ``rows_B``. It draws a number only if several rows are best."""
-        if self.plan.sample_size < self.plan.row_count:
-            self.keep_sample()
-        return self.best_row(draws=self.stream is not None)
+    cdef Py_ssize_t select(self, const Shape *shape) noexcept nogil:
+        """Return what ``choose`` would, right after ``filter`` has scored a Pod and found rows for it."""
+        if self.samples:
+            self.take_sample(shape)
+        return self.best_row(draws=True)
 
     cdef inline Py_ssize_t best_row(self, bint draws) noexcept nogil:
-        """Return one of ``rows_B`` with the highest total: a random one, or the first.
-
-        The totals are those of the last ``filter`` with ``is_scored``. ``nodes.kernels`` are vectorized C loops, unrelated to ``kernel``.
-        """
+        """Return one of ``rows_B`` with the highest total. ``nodes.kernels`` are vectorized C loops, unrelated to ``kernel``."""
         if self.nodes.block_count == 1 and is_one_row(self.rows_B[0]):
             return lowest_bit(self.rows_B[0])
         cdef Part part = Part(self.rows_B, 0)  # no other plugin adds a score, so all rows form one group
         cdef Py_ssize_t tie_count = self.nodes.kernels.best_rows(&self.cache.totals, &part, 1, self.scratch_B, self.nodes.block_count)
-        cdef Py_ssize_t winner = 0  # its position among the best rows, which are now in ``scratch_B``
-        if draws and tie_count > 1:
-            winner = self.stream.draw_below(tie_count)
-        return self.nodes.kernels.nth_row(self.scratch_B, winner)
+        return self.break_tie(tie_count, draws)
 
-    cdef void keep_sample(self) noexcept nogil:
-        """Apply ``percentageOfNodesToScore``: keep the first rows in the search order, from where the last search has ended."""
+    cdef inline Py_ssize_t break_tie(self, Py_ssize_t tie_count, bint draws) noexcept nogil:
+        """Return one of the best rows, which are in ``scratch_B``: a random one if ``draws`` and the profile say so, or else the first."""
+        cdef Py_ssize_t position = 0
+        if draws and tie_count > 1 and self.stream is not None:
+            position = self.stream.draw_below(tie_count)
+        return self.nodes.kernels.nth_row(self.scratch_B, position)
+
+    cdef inline uint64_t passing_rows(self, const Shape *shape, Py_ssize_t block, uint64_t rows) noexcept nogil:
+        """Return those of a block's ``rows`` that pass the two checks which the totals leave out."""
         cdef Py_ssize_t row
-        cdef Py_ssize_t missing = self.plan.sample_size
-        cdef Py_ssize_t position = self.next_start
+        if shape.gpu_milli and rows:  # Pods share GPUs, so this request, in thousandths, must also fit on the row's single GPUs
+            rows = self.nodes.rows_at_least(self.nodes.gpu_room_N, shape.gpu_milli, block, rows)
+        cdef uint64_t contested = rows & self.nodes.nominated_B[block]  # nominated Pods take room there
+        while contested:
+            row = take_row(&contested, block)  # removes the first row from the set
+            if not self.nodes.fits(row, shape):
+                rows ^= row_bit(row)
+        return rows
+
+    # ---- all rows ------------------------------------------------------------------------------------------------------------
+
+    cdef inline bint score_all(self, const Shape *shape) noexcept nogil:
+        """Bring all totals up to date, and set ``rows_B`` to the rows on which a Pod fits. Return whether there are any."""
+        cdef const uint64_t *allowed_B = self.nodes.allowed_B(shape)
+        cdef uint64_t rows
+        cdef uint64_t any_rows = 0
+        cdef Py_ssize_t block
+        if self.cache.scored_at < 0:
+            self.scores.score(&self.cache.totals, 0, self.plan.row_count - 1)
+        else:
+            for block in range(self.nodes.block_count):
+                self.score_changes(block, self.cache.scored_at)
+        self.cache.scored_at = self.nodes.version
+        for block in range(self.nodes.block_count):
+            rows = self.passing_rows(shape, block, self.cache.totals.fits[block] & allowed_B[block])
+            self.rows_B[block] = rows
+            any_rows |= rows
+        return any_rows != 0
+
+    cdef inline void score_changes(self, Py_ssize_t block, int64_t since) noexcept nogil:
+        """Score a block's rows from the first to the last one that has changed since a value of ``Nodes.version``."""
+        cdef uint64_t rows = self.nodes.changed_rows(block, since)
+        cdef Py_ssize_t first_row = block * BLOCK_ROWS
+        if rows:
+            self.scores.score(&self.cache.totals, first_row + lowest_bit(rows), first_row + BLOCK_ROWS - 1 - leading_zeros(rows))
+
+    # ---- the index -----------------------------------------------------------------------------------------------------------
+
+    cdef Py_ssize_t ask_index(self, const Shape *shape) except -2 nogil:
+        """Write a Pod's best rows to ``scratch_B``, and return their number; or return NO_ANSWER."""
+        cdef const uint64_t *allowed_B = self.nodes.allowed_B(shape)
+        cdef Py_ssize_t block
+        if not self.index.accepts(&self.scores.query, self.expected_change_count()):
+            return NO_ANSWER
+        if shape.gpu_milli or self.nodes.nominated_count:
+            for block in range(self.nodes.block_count):
+                self.rows_B[block] = self.passing_rows(shape, block, allowed_B[block])
+            allowed_B = self.rows_B
+        return self.index.search(&self.scores.query, allowed_B, class_bit(shape.info), self.scratch_B)
+
+    cdef inline Py_ssize_t expected_change_count(self) noexcept nogil:
+        """Return how many cached totals each Pod of the present shape would have to update, if they all used the cache.
+
+        Filling the cache takes a pass over all rows. So the mean begins high, and falls only if the shape keeps coming.
+        """
+        cdef Cache *cache = self.cache
+        cdef int64_t count_max = self.assumed_row_count // CHANGES_MAX_SHARE
+        if cache == &self.scratch:
+            return count_max
+        if cache.asked_at < 0:
+            cache.change_count = count_max
+        else:
+            cache.change_count = (3 * cache.change_count + min(self.nodes.version - cache.asked_at, count_max) + 2) // 4
+        cache.asked_at = self.nodes.version
+        return cache.change_count
+
+    # ---- a sample ------------------------------------------------------------------------------------------------------------
+    # A *stretch* is 64 consecutive positions of the search order. The plan divides each into *pieces*, one for each block in which it has
+    # rows. For example, with two zones of 100 nodes, the first stretch has rows 0 to 31 of block 0, 100 to 127 of block 1, and 128 to 131
+    # of block 2. Most stretches join the sample whole, which takes a few operations for each piece.
+
+    cdef bint take_sample(self, const Shape *shape) noexcept nogil:
+        """Set ``rows_B`` to the first rows in the search order on which a Pod fits, and return whether there are any.
+
+        The search begins where the last one has ended, and goes round at most once.
+        """
         cdef Py_ssize_t row_count = self.plan.row_count
-        clear_rows(self.scratch_B, self.nodes.block_count)
-        for _ in range(row_count):
-            row = self.plan.search_order[position]
-            position = position + 1 if position + 1 < row_count else 0
-            if has_row(self.rows_B, row):
-                add_row(self.scratch_B, row)
-                missing -= 1
-                if not missing:
-                    break
-        self.next_start = position
-        self.rows_B, self.scratch_B = self.scratch_B, self.rows_B
+        cdef Py_ssize_t missing = self.plan.sample_size
+        cdef Py_ssize_t unsearched = row_count
+        cdef Py_ssize_t start, end, stretch, stretch_end, fitting_count
+        clear_rows(self.rows_B, self.nodes.block_count)
+        while missing and unsearched:
+            start = self.next_start
+            stretch = start // BLOCK_ROWS
+            stretch_end = min((stretch + 1) * BLOCK_ROWS, row_count)
+            end = min(stretch_end, start + unsearched)
+            fitting_count = self.filter_stretch(shape, stretch)
+            if fitting_count < missing and start == stretch * BLOCK_ROWS and end == stretch_end:
+                self.add_stretch(stretch)
+                missing -= fitting_count
+            elif fitting_count:
+                end = self.add_positions(start, end, &missing)
+            unsearched -= end - start
+            self.next_start = end if end < row_count else 0
+        return missing < self.plan.sample_size
+
+    cdef inline Py_ssize_t filter_stretch(self, const Shape *shape, Py_ssize_t stretch) noexcept nogil:
+        """Write the rows of a stretch on which a Pod fits to their blocks of ``scratch_B``, and return their number."""
+        cdef const uint64_t *allowed_B = self.nodes.allowed_B(shape)
+        cdef Py_ssize_t piece, block
+        cdef Py_ssize_t count = 0
+        cdef uint64_t rows
+        for piece in range(self.plan.first_pieces[stretch], self.plan.first_pieces[stretch + 1]):
+            block = self.plan.piece_blocks[piece]
+            rows = self.plan.piece_rows[piece] & allowed_B[block]
+            if rows:
+                self.score_block(block)
+                rows = self.passing_rows(shape, block, rows & self.cache.totals.fits[block])
+            self.scratch_B[block] = rows
+            count += row_count(self.nodes, rows)
+        return count
+
+    cdef inline void score_block(self, Py_ssize_t block) noexcept nogil:
+        """Bring the totals of one block up to date."""
+        cdef Cache *cache = self.cache
+        cdef BlockStamp *stamp = &cache.stamp_B[block]
+        cdef int64_t scored_at = cache.scored_at
+        if stamp.cache_number == cache.number:
+            scored_at = max(scored_at, stamp.scored_at)
+        if scored_at < 0:
+            self.scores.score(&cache.totals, block * BLOCK_ROWS, min((block + 1) * BLOCK_ROWS, self.plan.row_count) - 1)
+        else:
+            self.score_changes(block, scored_at)
+        stamp[0] = BlockStamp(cache.number, self.nodes.version)
+
+    cdef inline void add_stretch(self, Py_ssize_t stretch) noexcept nogil:
+        """Add all rows that ``filter_stretch`` has found to the sample."""
+        cdef Py_ssize_t piece, block
+        for piece in range(self.plan.first_pieces[stretch], self.plan.first_pieces[stretch + 1]):
+            block = self.plan.piece_blocks[piece]
+            self.rows_B[block] |= self.scratch_B[block]
+
+    cdef inline Py_ssize_t add_positions(self, Py_ssize_t start, Py_ssize_t end, Py_ssize_t *missing) noexcept nogil:
+        """Add those in a range of positions, and count ``missing`` down. Return the position after the last one that was needed."""
+        cdef const int64_t *search_order = &self.plan.search_order[0]
+        cdef const uint64_t *fitting_B = self.scratch_B
+        cdef uint64_t *sample_B = self.rows_B
+        cdef Py_ssize_t left = missing[0]
+        cdef size_t row
+        cdef uint64_t bit
+        while start < end and left:  # whether a row fits is hard to predict, so no branch depends on that
+            row = search_order[start]
+            bit = fitting_B[row // BLOCK_ROWS] & row_bit(row)
+            sample_B[row // BLOCK_ROWS] |= bit
+            left -= bit != 0
+            start += 1
+        missing[0] = left
+        return start
 
 
 @cython.overflowcheck(False)

@@ -9,18 +9,12 @@
 # 1. ``least_C``, the smallest request of each resource. If even that fits on no changed row, no unit does.
 # 2. Where that is too loose, a *frontier*: the Pareto-minimal requests, each called a *bound* (_core/scheduler/frontiers.pyx).
 #
-# Other terms:
-#
-# - A *plane* is a table of the room on each row for one priority. Even planes have the room now, and odd ones that after preemption.
-# - A *block* is 64 rows, and ``rows`` has a bit for each. An *opening* is the changed rows of a block on which some unit may fit.
-# - Arrays in ``_N`` have an entry per row, in ``_B`` per block, and in ``_C`` per *column*: each resource, and then the number of Pods.
-#   There are ``nodes.width`` columns. A unit's ``shape`` has the requests, priority and allowed rows of its first Pod.
-# - A *class* is one bit that stands for the rows which a unit's selectors allow. ``Plan.classes_N`` has the classes that may use each row.
-# - A *role* is a run of equal Pods in a gang. Gangs of several roles form a *family* if they differ only in the last one (gangs.pxi).
+# Arrays in ``_N`` have an entry per row, in ``_B`` per *block* of 64 rows, and in ``_C`` per resource and then for the number of Pods.
 #
 # The references are _core/scheduler/backlog.pyx and slots.pyx, and exactly the same units must be retried as there. Even a retry that
 # fails has effects: it can change a Pod's wait reason, and a gang's retry uses up random numbers.
 
+# A *class* is one bit that stands for the rows which a unit's selectors allow. ``Plan.classes_N`` has the classes that may use each row.
 cdef uint64_t UNSCREENED = <uint64_t> 1 << CLASS_COUNT  # the class of the units that may be worth retrying whatever they request
 cdef uint64_t PREEMPTING = UNSCREENED  # among the classes of a bound, that bit says that some of its units may preempt
 
@@ -32,7 +26,7 @@ cdef enum:  # the amounts of a bound are the requests, followed by these
 
 cdef struct Opening:  # the changed rows of a block on which some unit of the cohort may fit
     Py_ssize_t block
-    uint64_t rows
+    uint64_t rows  # a bit for each
 
 
 @cython.final
@@ -44,7 +38,8 @@ cdef class Screen:
     cdef Frontiers frontiers      # builds and owns the frontiers of all cohorts
     cdef Opening *openings        # the only rows that the present search has to check
     cdef Py_ssize_t opening_count
-    cdef int plane                # the plane with the most room that a unit of the searched cohort can get
+    # A *plane* is a table of the room on each row for one priority. Even planes have the room now, and odd ones that after preemption.
+    cdef int plane                # the one with the most room that a unit of the searched cohort can get
     cdef Py_ssize_t forced_count  # how many units have ``must_retry``. While any has, no subtree is skipped
     cdef int64_t round            # counts the *rounds*, each of which ends when time passes or room becomes free
     cdef int64_t round_ns         # the time of the last ``split``
@@ -176,6 +171,7 @@ cdef class Screen:
     cdef inline bint is_worth_retrying(self, Unit *unit) noexcept nogil:
         if unit.must_retry:
             return True
+        # Gangs of unequal Pods form a *family* if they differ only in their last *role*, a run of equal Pods (gangs.pxi).
         if unit.family != NULL:
             return may_start(self, unit)
         if not self.has_opening_for(unit):

@@ -140,40 +140,46 @@ cdef inline bint precedes(HeapItem *one, HeapItem *other) noexcept nogil:
 
 
 cdef inline int push(Heap *heap, HeapItem item) except -1 nogil:
-    cdef Py_ssize_t parent
-    cdef Py_ssize_t index = heap.count
     if heap.count == heap.capacity:
         heap.block = resized(heap.block, (2 * heap.count + 8) * sizeof(item))
         heap.capacity = 2 * heap.count + 8
     heap.count += 1
-    cdef HeapItem *items = <HeapItem *> heap.block
-    while index:
-        parent = (index - 1) >> 1
-        if not precedes(&item, &items[parent]):
-            break
-        items[index] = items[parent]
-        index = parent
-    items[index] = item
+    fill_gap(<HeapItem *> heap.block, heap.count - 1, &item)
 
 
 cdef inline void pop(Heap *heap, HeapItem *item) noexcept nogil:
-    """Move the smallest item to ``item``. The gap sinks to where the last item can fill it."""
+    """Move the smallest item to ``item``. Its gap sinks to the bottom, since the last item, which fills it, usually belongs there."""
     require(heap.count > 0, "an item is taken from an empty heap")
     cdef HeapItem *items = <HeapItem *> heap.block
     cdef Py_ssize_t last = heap.count - 1
+    cdef HeapItem last_item = items[last]
     cdef Py_ssize_t gap = 0
     cdef Py_ssize_t child = 1
     item[0] = items[0]
     while child < last:
-        # Take the smaller child. The last item itself may be the right one; it then ends the loop.
-        child += precedes(&items[child + 1], &items[child])
-        if not precedes(&items[child], &items[last]):
-            break
+        # A large heap does not fit in the processor's cache, so fetch the eight items that are two levels below the children.
+        prefetch(&items[4 * child + 3])
+        prefetch(&items[4 * child + 6])
+        prefetch(&items[4 * child + 9])
+        child += precedes(&items[child + 1], &items[child])  # the smaller child, which may be the last item itself
         items[gap] = items[child]
         gap = child
         child = 2 * gap + 1
-    items[gap] = items[last]
+    if gap != last:
+        fill_gap(items, gap, &last_item)
     heap.count = last
+
+
+cdef inline void fill_gap(HeapItem *items, Py_ssize_t gap, HeapItem *item) noexcept nogil:
+    """Put an item into a gap at the bottom of a heap. The gap first rises past the larger items above it."""
+    cdef Py_ssize_t parent
+    while gap:
+        parent = (gap - 1) >> 1
+        if not precedes(item, &items[parent]):
+            break
+        items[gap] = items[parent]
+        gap = parent
+    items[gap] = item[0]
 
 
 # ---- sets of rows, which have a bit for each row. _core/scheduler/row_sets.h has the other operations -----------------------------

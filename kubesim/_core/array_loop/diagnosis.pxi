@@ -25,38 +25,45 @@ cdef void diagnose(Chooser chooser, const Shape *shape, RejectionCounts *total) 
     cdef Cache *cache = chooser.cache
     cdef Py_ssize_t block
     cdef size_t index
-    memset(total, 0, sizeof(RejectionCounts))
+    cdef double request_C[REASONS_MAX]
+    cdef RejectionCounts counts  # a local sum can stay in registers
+    memset(&counts, 0, sizeof(RejectionCounts))
+    memcpy(request_C, shape.request_C, sizeof(request_C))
+    if chooser.nodes.least_pod_room >= 1:  # every row has room for one more Pod, and a request of 0 is not compared
+        request_C[chooser.nodes.width - 1] = 0
     for block in range(chooser.nodes.block_count):
         if chooser.nodes.changed_at_B[block] > cache.diagnosed_at:
-            diagnose_block(chooser.nodes, shape, block, &cache.verdict_B[block])
+            diagnose_block(chooser.nodes, shape, request_C, block, &cache.verdict_B[block])
         for index in range(sizeof(RejectionCounts) // sizeof(int32_t)):  # a ``RejectionCounts`` has only int32 counts
-            (<int32_t *> total)[index] += (<int32_t *> &cache.verdict_B[block].counts)[index]
+            (<int32_t *> &counts)[index] += (<int32_t *> &cache.verdict_B[block].counts)[index]
     cache.diagnosed_at = chooser.nodes.version
+    total[0] = counts
 
 
-cdef void diagnose_block(Nodes nodes, const Shape *shape, Py_ssize_t block, Verdict *verdict) noexcept nogil:
-    """Fill ``verdict`` for those rows of a block that the Pod's selectors and tolerations allow."""
+cdef void diagnose_block(Nodes nodes, const Shape *shape, const double *request_C, Py_ssize_t block, Verdict *verdict) noexcept nogil:
+    """Fill ``verdict`` for those rows of a block that the Pod's selectors and tolerations allow. ``request_C`` has what they may lack."""
     cdef RejectionCounts *counts = &verdict.counts
     cdef uint64_t rows = nodes.allowed_B(shape)[block]
     cdef Py_ssize_t column, row
     cdef Py_ssize_t gpu_reason = nodes.width
     memset(verdict, 0, sizeof(Verdict))
     # The Pod fits nowhere, so a row that has all its amounts lacks a GPU.
-    cdef uint64_t lacking_gpu = rows_with_room(nodes, shape.request_C, plane_now(shape.info), block, rows, counts.now)
+    cdef uint64_t lacking_gpu = rows_with_room(nodes, request_C, plane_now(shape.info), block, rows, counts.now)
     counts.now[gpu_reason] = row_count(nodes, lacking_gpu)
     if not shape.info.may_preempt:  # its message then says nothing more
         return
     # Preemption helps on a row that passes four checks.
     # 1. It could hold the Pod if it were empty.
     for column in range(nodes.width - 1):
-        rows = nodes.rows_at_least(&nodes.plan.allocatable_CN[column, 0], shape.request_C[column], block, rows)
+        if request_C[column] > nodes.plan.smallest_C[column]:
+            rows = nodes.rows_at_least(&nodes.plan.allocatable_CN[column, 0], request_C[column], block, rows)
     verdict.resolvable = rows
     counts.resolvable = row_count(nodes, rows)
     # 2. It has Pods of a lower priority.
     rows = rows_with_victims(nodes, plane_after(shape.info), block, rows)
     counts.without_victims = counts.resolvable - row_count(nodes, rows)
     # 3. It has enough of each resource without them.
-    rows = rows_with_room(nodes, shape.request_C, plane_after(shape.info), block, rows, counts.after)
+    rows = rows_with_room(nodes, request_C, plane_after(shape.info), block, rows, counts.after)
     verdict.candidates = rows
     # 4. The request fits on its single GPUs without them.
     while rows and shape.gpu_milli:
@@ -91,7 +98,7 @@ cdef inline uint64_t rows_with_victims(Nodes nodes, int plane, Py_ssize_t block,
 
 
 cdef inline int32_t row_count(Nodes nodes, uint64_t rows) noexcept nogil:
-    return nodes.kernels.count_rows(&rows, 1)
+    return nodes.kernels.count_rows(&rows, 1) if rows else 0
 
 
 cdef Devices devices_without_victims(Nodes nodes, Py_ssize_t row, const Shape *shape) noexcept nogil:

@@ -28,6 +28,7 @@ from libc.math cimport INFINITY, fabs
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove, memset
 
+from kubesim._core.array_loop.score_index cimport NO_ANSWER, ScoreIndex
 from kubesim._core.batch.polled cimport PolledQueue
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.replay.attempts cimport BOUND_NS, CREATED_NS, ENDED_NS, FIELD_COUNT, NODE, POD, READY_NS, SHARED_GPU, STATE, WAIT_REASON
@@ -41,9 +42,10 @@ from kubesim._core.replay.waits cimport WaitSum
 from kubesim._core.scheduler.constants cimport FEW_PODS, FIRST_ATTEMPTS, PRIORITY_OFFSET
 from kubesim._core.scheduler.frontiers cimport Bound, Frontiers, Subtree, amounts_of, has_bounds
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, GROUP_ROWS, NO_ROOM, SCORE_MAX, TERMS_MAX
-from kubesim._core.scheduler.kernels cimport Amounts, Kernels, Part, Query, Term, Totals, Usage
+from kubesim._core.scheduler.kernels cimport Amounts, Kernels, Part, Query, Term, Totals
 from kubesim._core.scheduler.kernels cimport add_row, clear_rows, has_row, remove_row, set_bytes
-from kubesim._core.scheduler.kernels cimport amounts_bytes, choose_method, init_amounts, init_totals, set_amounts, set_term, totals_bytes
+from kubesim._core.scheduler.kernels cimport amounts_bytes, choose_method, init_amounts, init_totals, totals_bytes
+from kubesim._core.scheduler.kernels cimport note_amount, set_amounts, set_term, set_usage
 from kubesim._core.scheduler.resources cimport ResourceScores
 
 from numpy import asarray, dtype, empty, zeros
@@ -146,24 +148,14 @@ cdef class ArrayLoop(NodeChoices):
         self.run_to_stop(on_slice)
 
     cdef int run_to_stop(self, on_slice) except -1:
-        """Run events until the run pauses or ends. Between slices of work, handle signals such as Ctrl-C, and call ``on_slice``.
-
-        ``run_events`` (events.pxi) moves the clock to the next instant, and passes each of its events to the part that handles it.
-        """
+        """Run events until the run pauses or ends. Between slices of work, handle signals such as Ctrl-C, and call ``on_slice``."""
         while not self.instant.is_stopped:
             if self.instant.work_left <= 0:
                 self.instant.work_left = self.work_per_slice
                 PyErr_CheckSignals()
                 if on_slice is not None:
                     on_slice()
-            if self.pauses or self.gate is not None:  # Python code runs all the time, so releasing the GIL would only cost time
-                run_events(self, self.instant)
-            elif self.keeps_arrival_order:
-                with nogil:
-                    run_in_arrival_order(self, self.instant)
-            else:
-                with nogil:
-                    run_events(self, self.instant)
+            run_slice(self)
         if self.scheduler.paused != NULL:
             self.paused_pod = self.scheduler.paused.pod
         if IS_CHECKED and self.done:  # only in the checked build
@@ -209,9 +201,18 @@ cdef class ArrayLoop(NodeChoices):
     # ``confine`` it to nodes that are not reserved, and then calls ``release``. To suspend a unit, it calls ``interrupt``.
 
     def keep_arrival_order(self):
-        """Take the place of a first-in, first-out queue if the jobs allow that, and return whether they do. Call this before ``play``."""
+        """Take the place of a first-in, first-out queue if the run allows that, and return whether it does. Call this before ``play``.
+
+        The shortcut (arrival_order.pxi) has these conditions. The caller checks the first three, in ``_is_plain_fifo``:
+
+        1. The queue is "fifo", without quotas, checkpoints or restart costs.
+        2. No job is already running when the trace begins.
+        3. No job requests a share of a GPU.
+        4. Each job is one Pod, all have one priority, and the profile assigns no single GPUs.
+        5. Each job ends, and fits on an empty node.
+        """
         if self.view.has_single_pods and self.plan.priority_count == 1 and not self.plan.shares_gpus:
-            self.keeps_arrival_order = can_start_all(self.view, self.scheduler.chooser)  # each job ends, and fits an empty node
+            self.keeps_arrival_order = can_start_all(self.view, self.scheduler.chooser)
         return self.keeps_arrival_order
 
     def poll(self, PolledQueue batch_queue not None):
@@ -303,11 +304,6 @@ cdef class ArrayLoop(NodeChoices):
         """Whether each Pod has done all its work."""
         return self.store.log.completed_count == self.view.pod_count
 
-    def shortcut_counts(self):
-        """Return how often each shortcut was taken or refused, and how often the input of the resource scores was built."""
-        cdef Scores scores = self.scheduler.chooser.scores
-        return dict(self.marks, built_query=0 if scores is None else scores.query_count)
-
     def columns(self):
         """Return a view of the log, with the shape (fields, attempts), and the texts of its wait reasons."""
         cdef Log log = self.store.log
@@ -321,3 +317,50 @@ cdef class ArrayLoop(NodeChoices):
         If ``progress`` is tracked, read that instead.
         """
         return self.kubelets.totals()
+
+    # ---- for tests -----------------------------------------------------------------------------------------------------------
+
+    def shortcut_counts(self):
+        """Return how often each shortcut was taken or refused, and how often the input of the resource scores was built."""
+        cdef Scores scores = self.scheduler.chooser.scores
+        return dict(self.marks, built_query=0 if scores is None else scores.query_count)
+
+    def index_counts(self):
+        """Return how often the index of the best nodes has answered, or has not for each reason. Without an index, the dict is empty."""
+        return {} if self.scheduler.chooser.index is None else self.scheduler.chooser.index.counts
+
+    def assume_node_count(self, Py_ssize_t count):
+        """Use the index as a long run on this many nodes would, which changes no result. Call this before the first Pod is scored."""
+        self.scheduler.chooser.assumed_row_count = count
+
+    def count_pod(self, Py_ssize_t pod, Py_ssize_t row, int sign):
+        """Count a Pod's requests on a row on which they fit, without running it. With a ``sign`` of -1, take them off."""
+        cdef Shape shape
+        self.view.read_shape(&shape, pod)
+        self.scheduler.nodes.count_pod(row, &shape, sign)
+
+    def compare_index(self, Py_ssize_t pod):
+        """Return a Pod's best rows according to the index, or None if that has no answer; and its total on each row, from a full pass."""
+        cdef Chooser chooser = self.scheduler.chooser
+        cdef Py_ssize_t position, row
+        cdef Shape shape
+        self.view.read_shape(&shape, pod)
+        chooser.begin(&shape)
+        cdef Py_ssize_t tie_count = NO_ANSWER if chooser.scores.index is None else chooser.ask_index(&shape)
+        best_rows = [chooser.nodes.kernels.nth_row(chooser.scratch_B, position) for position in range(tie_count)]
+        chooser.score_all(&shape)
+        totals = [chooser.cache.totals.values[row] * has_row(chooser.rows_B, row) for row in range(self.plan.row_count)]
+        return None if tie_count == NO_ANSWER else best_rows, totals
+
+
+cdef inline int run_slice(ArrayLoop loop) except -1:
+    """Run until the loop is stopped, or it is time to check for signals.
+
+    ``run_events`` (events.pxi) moves the clock to the next instant, and passes each of its events to the part that handles it.
+    """
+    if loop.pauses or loop.gate is not None:  # Python code runs all the time, so releasing the GIL would only cost time
+        return run_events(loop, loop.instant)
+    with nogil:
+        if loop.keeps_arrival_order:
+            return run_in_arrival_order(loop, loop.instant)
+        return run_events(loop, loop.instant)

@@ -52,6 +52,8 @@ cdef class Nodes:
     cdef double *victim_counts  # for each rank above 0 and each row, how many Pods there have a lower rank; NULL with only one rank
     cdef int64_t *used_NC      # what the Pods on each row request
     cdef uint64_t *unscored_B  # the rows whose ``used_NC`` has changed since ``Scores`` has read it
+    cdef Py_ssize_t *unscored_blocks  # the blocks that have such a row, in any order
+    cdef Py_ssize_t unscored_count    # how many those are
     cdef int64_t version       # the number of changes so far
     cdef double *changed_at_N  # its value at each row's last change; doubles, so that the kernels can compare them
     cdef int64_t *changed_at_B  # the same for each block
@@ -60,6 +62,8 @@ cdef class Nodes:
     cdef Residents *residents  # for each row and rank; NULL with only one rank
     cdef Unit **nominated_N    # for each row, a linked list of the Pods that are nominated to it, the earliest first
     cdef uint64_t *nominated_B  # the rows that have such a Pod
+    cdef Py_ssize_t nominated_count  # how many Pods are nominated
+    cdef double least_pod_room  # the fewest further Pods that any row has ever had room for
     cdef Unit *tried           # a nominated Pod that the scheduler is trying, and that leaves no room for itself
 
     def __cinit__(self, Plan plan, Memory memory, used_NC):
@@ -73,9 +77,11 @@ cdef class Nodes:
         self.planes = <double *> memory.zeroed(self.plane_count * self.width * self.size * sizeof(double))
         for plane in range(self.plane_count):
             memcpy(self.room_N(plane, 0), &plan.allocatable_CN[0, 0], self.width * self.size * sizeof(double))
+        self.least_pod_room = plan.smallest_C[self.width - 1]
         self.used_NC = <int64_t *> memory_of(used_NC, plan.row_count * self.width * sizeof(int64_t))
         self.changed_at_N = <double *> memory.zeroed(self.size * sizeof(double))
-        self.changed_at_B = <int64_t *> memory.zeroed(self.block_count * sizeof(int64_t))
+        self.changed_at_B = <int64_t *> memory.zeroed(self.block_count * (sizeof(int64_t) + sizeof(Py_ssize_t)))
+        self.unscored_blocks = <Py_ssize_t *> (self.changed_at_B + self.block_count)
         self.nominated_B = <uint64_t *> memory.zeroed(2 * set_bytes(self.block_count))
         self.unscored_B = self.nominated_B + self.block_count
         self.nominated_N = <Unit **> memory.zeroed(plan.row_count * sizeof(Unit *))
@@ -174,6 +180,12 @@ cdef class Nodes:
         self.changed_at_N[row] = self.version
         self.changed_at_B[row // BLOCK_ROWS] = self.version
 
+    cdef inline void mark_unscored(self, size_t row) noexcept nogil:
+        if not self.unscored_B[row // BLOCK_ROWS]:
+            self.unscored_blocks[self.unscored_count] = row // BLOCK_ROWS
+            self.unscored_count += 1
+        add_row(self.unscored_B, row)
+
     cdef inline void take_room(self, Py_ssize_t row, const Shape *shape, int sign, int plane) noexcept nogil:
         cdef Py_ssize_t column
         for column in range(self.width):
@@ -184,6 +196,7 @@ cdef class Nodes:
         cdef int plane
         for plane in range(plane_now(shape.info) + 1):
             self.take_room(row, shape, sign, plane)
+        self.least_pod_room = min(self.least_pod_room, self.room_N(0, self.width - 1)[row])  # no plane has less room than plane 0
         self.mark_changed(row)
 
     cdef void count_pod(self, Py_ssize_t row, const Shape *shape, int sign) noexcept nogil:
@@ -193,14 +206,17 @@ cdef class Nodes:
         cdef int64_t *used_C = self.used_NC + row * self.width
         cdef double *room = self.planes + row  # in plane 0, which is the only one of most runs
         cdef double amount
+        cdef double left = 0
         for column in range(self.width):
             amount = sign * shape.request_C[column]
             used_C[column] += <int64_t> amount
-            room[column * stride] -= amount
+            left = room[column * stride] - amount
+            room[column * stride] = left
+        self.least_pod_room = min(self.least_pod_room, left)  # the last column counts Pods
         if self.plane_count > 1:
             self.count_in_higher_planes(row, shape, sign)
         self.mark_changed(row)
-        add_row(self.unscored_B, row)
+        self.mark_unscored(row)
         if IS_CHECKED:  # only in the debug build
             self.check_row(row)
 
@@ -281,6 +297,7 @@ cdef class Nodes:
         pod.next = NULL
         pod.nominated_row = row
         add_row(self.nominated_B, row)
+        self.nominated_count += 1
         self.reserve(row, &pod.shape, 1)
 
     cdef inline void drop_nomination(self, Unit *pod) noexcept nogil:
@@ -289,6 +306,7 @@ cdef class Nodes:
             return
         cdef Unit **link = link_to(&self.nominated_N[row], pod)
         link[0] = pod.next
+        self.nominated_count -= 1
         if self.nominated_N[row] == NULL:
             remove_row(self.nominated_B, row)
         self.reserve(row, &pod.shape, -1)

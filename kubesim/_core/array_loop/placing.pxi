@@ -158,7 +158,7 @@ cdef class Placer:
         if not allowed_count:
             return NO_ROW
         if allowed_count > 1:  # a single row leaves no choice, so no random number is drawn, as in the reference
-            row = self.chooser.select()
+            row = self.chooser.select(shape)
             if has_row(self.allowed_B, row):
                 return row
         memcpy(self.chooser.rows_B, self.allowed_B, set_bytes(self.nodes.block_count))

@@ -127,6 +127,7 @@ cdef class Plan:
     cdef public bint shares_gpus           # whether the profile assigns single GPUs
     cdef public list names_N               # the names of the nodes
     cdef public const double[:, ::1] allocatable_CN         # what each node has; 0 in the padding
+    cdef public const double[::1] smallest_C                # the least that any node has
     cdef public const int64_t[::1] device_count_N           # the number of GPUs
     cdef public const int64_t[::1] number_N                 # each row's number in the log, which sorts the nodes by name
     cdef public const int64_t[::1] row_by_number            # the inverse
@@ -143,6 +144,9 @@ cdef class Plan:
     cdef public str stream_name               # that of the random numbers which break ties; empty if the first row wins
     cdef public Py_ssize_t sample_size        # how many feasible rows are scored
     cdef public const int64_t[::1] search_order  # the rows in the order in which that sample is taken
+    cdef public const int64_t[::1] first_pieces  # for each 64 of those rows, their first *piece* (choice.pxi); then the number of pieces
+    cdef public const int64_t[::1] piece_blocks  # the block of each piece
+    cdef public const uint64_t[::1] piece_rows   # its rows in that block
     cdef public Py_ssize_t candidates_percent  # upstream's minCandidateNodesPercentage
     cdef public Py_ssize_t candidates_min     # upstream's minCandidateNodesAbsolute
 

@@ -14,22 +14,13 @@
 # second, *nominal* usage for scoring. This loop has none, so it passes False or 0 as the last argument of the C functions
 # ``amounts_bytes``, ``init_amounts``, ``set_amounts`` and ``set_term``.
 
-cdef extern from "amounts.h" nogil:
-    ctypedef struct TermFields "Term":
-        const double *allocatable  # the array in the ``Amounts`` of its resource
-        double request
-        float rounded_request
-
-    void note_amount(Amounts *, int64_t amount)
-    void set_usage(const Amounts *, Usage, Py_ssize_t row, double used)
-
 cdef enum:
     ALWAYS_SCORED = 2  # the first resources, cpu and memory, are scored even if a Pod requests none
     NO_QUERY = -1
 
 
 cdef struct TermSource:
-    TermFields *term
+    Term *term
     Py_ssize_t resource  # whose request it has
 
 
@@ -47,6 +38,7 @@ cdef class Scores:
     cdef TermSource sources[3 * TERMS_MAX]  # the terms of the query's three lists
     cdef Py_ssize_t source_count
     cdef int64_t query_count  # how many were built, for the tests
+    cdef ScoreIndex index     # hears of each changed row; None unless it can serve this run
 
     def __cinit__(self, Nodes nodes, TraceView view, Memory memory):
         cdef Py_ssize_t resource, row
@@ -78,12 +70,28 @@ cdef class Scores:
         for pod in range(view.pod_count):
             note_amount(&self.amounts_R[resource], value_at(view.requests_PR, pod, resource))
 
+    cdef int offer_to(self, ScoreIndex index) except -1:
+        """Show the scores and the nodes to a new index, and keep it if it can serve them."""
+        cdef int64_t weight_R[RESOURCES_MAX]
+        cdef Py_ssize_t number
+        memset(weight_R, 0, sizeof(weight_R))
+        for number in range(self.plan.allocated.shape[0]):
+            weight_R[self.plan.allocated[number, 0]] += self.plan.allocated[number, 1]
+        index.use_scores(self.query.strategy, weight_R[0], weight_R[1], self.plan.balanced.shape[0] == 2)
+        if index.add_nodes(self.nodes.kernels, self.amounts_R, self.base_N, &self.plan.classes_N[0]):
+            self.index = index
+
     cdef inline void catch_up(self) noexcept nogil:
         """Copy the rows on which Pods have come or gone."""
-        cdef Py_ssize_t block
-        for block in range(self.nodes.block_count):
-            while self.nodes.unscored_B[block]:
-                self.copy_row(take_row(&self.nodes.unscored_B[block], block))  # ``take_row`` removes the first row from the set
+        cdef Py_ssize_t block, row
+        cdef uint64_t *unscored_B = self.nodes.unscored_B
+        for block in self.nodes.unscored_blocks[: self.nodes.unscored_count]:
+            while unscored_B[block]:
+                row = take_row(&unscored_B[block], block)  # removes the first row from the set
+                self.copy_row(row)
+                if self.index is not None:
+                    self.index.note_change(row)
+        self.nodes.unscored_count = 0
 
     cdef inline void copy_row(self, Py_ssize_t row) noexcept nogil:
         cdef const int64_t *used_C = self.nodes.used_NC + row * self.nodes.width
@@ -150,7 +158,7 @@ cdef class Scores:
         cdef Py_ssize_t index
         cdef TermSource source
         for index in range(count):
-            source = TermSource(<TermFields *> &terms[index], 0)
+            source = TermSource(&terms[index], 0)
             while self.amounts_R[source.resource].allocatable != source.term.allocatable:
                 source.resource += 1
             self.sources[self.source_count] = source

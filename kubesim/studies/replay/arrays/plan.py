@@ -85,6 +85,7 @@ def _set_nodes(plan: Plan, engine: SchedulingEngine, trace: Trace) -> None:
     plan.row_count = count
     plan.names_N = table.names[:count]
     plan.allocatable_CN = allocatable_CN
+    plan.smallest_C = allocatable_CN[:, :count].min(axis=1)
     plan.gpu_column = trace.resources.index(GPU) if GPU in trace.resources else -1
     plan.device_count_N = _allocatable_N(table, GPU)
     # The results number the nodes in the order of their names.
@@ -109,12 +110,27 @@ def _set_profile(plan: Plan, profile: PlainProfile, trace: Trace) -> None:
     plan.scores = profile.resource_scores()
     plan.shares_gpus = profile.shares_gpus
     plan.sample_size = profile.sample_size
-    plan.search_order = np.array(profile.search_order, np.int64)
+    if plan.sample_size < plan.row_count:
+        _set_search_order(plan, np.array(profile.search_order, np.int64))
     if profile.preemption is not None:
         plan.candidates_percent = profile.preemption.percentage
         plan.candidates_min = profile.preemption.absolute
     if not plan.has_kernels:  # the weights exceed the limits of the kernels
         raise Unsupported("the size of the profile's weights")
+
+
+def _set_search_order(plan: Plan, search_order: Ints) -> None:
+    """Store the order in which a sample is taken. Each *stretch* of 64 positions also becomes a few *pieces*: its rows in one block."""
+    block_count = plan.allocatable_CN.shape[1] // ROWS_PER_BLOCK
+    stretches = np.arange(len(search_order)) // ROWS_PER_BLOCK
+    blocks, bits = np.divmod(search_order, ROWS_PER_BLOCK)
+    keys, pieces = np.unique(stretches * block_count + blocks, return_inverse=True)
+    piece_rows = np.zeros(len(keys), np.uint64)
+    np.bitwise_or.at(piece_rows, pieces, np.uint64(1) << bits.astype(np.uint64))
+    plan.search_order = search_order
+    plan.piece_rows = piece_rows
+    plan.piece_blocks = keys % block_count
+    plan.first_pieces = np.searchsorted(keys // block_count, np.arange(stretches[-1] + 2))
 
 
 def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, trace: Trace) -> None:

@@ -172,7 +172,7 @@ class ArrayPlayer(ArrayLoop, Player):
 
 
 def _is_plain_fifo(config: ReplayConfig, trace: Trace) -> bool:
-    """Return whether the queue is "fifo", and nothing but the free amounts and the durations decides when jobs start and end."""
+    """Check the first three conditions that ``ArrayLoop.keep_arrival_order`` lists."""
     if config.queue not in FIFO_QUEUES or config.quotas is not None or config.restart_cost or config.checkpoint_ns:
         return False
     is_warm_start = np.count_nonzero(trace.done_ns_J)  # the jobs that already run then go first
