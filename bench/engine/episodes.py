@@ -1,11 +1,11 @@
 """Time short replays in kubesim's compiled array loop against hand-written simulators, the *plain loops* of ``bench/peers``.
 
-An *episode* is one replay, such as 100 jobs on 20 nodes. A *way* is one implementation of it: a call of kubesim, or a plain loop. The ways
-take turns for several rounds, and all must give the same result. For example, ``episode_seconds`` times ``WAYS[name](jobs, 20)`` for each
-name, on jobs that were drawn before. ``main`` prints three things:
+An *episode* is one replay, such as 100 jobs on 20 nodes. A *contender* is one implementation of it: a call of kubesim, or a plain loop.
+The contenders take turns for several rounds, and all must give the same result. For example, ``episode_seconds`` times
+``CONTENDERS["packing"][name](jobs, 20)`` for each name, on jobs that were drawn before. ``main`` prints three things:
 
 1. The peak memory over many episodes.
-2. The time of an episode in each way, without and with a batch queue.
+2. The time of an episode for each contender, without and with a batch queue.
 3. The time of one choice of a node in a *vector environment*, which steps many episodes at once for reinforcement learning.
 """
 
@@ -88,91 +88,92 @@ def sorted_loop_waits(jobs: Jobs, node_count: int) -> list[int]:
     return waits
 
 
-Ways = dict[str, Callable[[Jobs, int], Any]]  # by name, a function of the jobs and the number of nodes
-# The plain loops. "Lists, pruned" scans Python lists, and scores only the nodes that could beat the best so far.
-LOOPS: Ways = {
-    "Lists, pruned": partial(event_loop, choose=by_bound),
-    "Sorted nodes": sorted_loop_nodes,
-    "numpy": partial(event_loop, choose=by_numpy),
+Contenders = dict[str, Callable[[Jobs, int], Any]]  # by name, a function of the jobs and the number of nodes
+# For each case, the implementations that must agree.
+CONTENDERS: dict[str, Contenders] = {
+    # No job waits, and each goes to the fullest node. These return the nodes.
+    "packing": {
+        "Lists, pruned": partial(event_loop, choose=by_bound),  # scores only the nodes that could beat the best so far
+        "Sorted nodes": sorted_loop_nodes,
+        "numpy": partial(event_loop, choose=by_numpy),
+        "`replay`": replayed,
+        "With all metrics": partial(replayed, reads_metrics=True),
+        "With a `policy`": partial(replayed, policy=choose_fullest),
+    },
+    # The same with kube-scheduler's default scores.
+    "default scores": {
+        "`replay`": partial(replayed, config={"percentageOfNodesToScore": 100}),
+        "numpy": default_scores_loop,
+    },
+    # Jobs wait in a batch queue, without and with backfilling. These return the waits.
+    "fifo": {
+        "`replay`": partial(replayed_waits, queue="fifo"),
+        "Lists, pruned": fifo_loop,
+        "Sorted nodes": sorted_loop_waits,
+    },
+    "backfill": {
+        "`replay`": partial(replayed_waits, queue="backfill"),
+        "Sorted nodes": lambda jobs, node_count: BackfillLoop(jobs, node_count).run(),
+    },
 }
-# No job waits, and each goes to the fullest node. These ways return the nodes.
-WAYS: Ways = {
-    **LOOPS,
-    "`replay`": replayed,
-    "With all metrics": partial(replayed, reads_metrics=True),
-    "With a `policy`": partial(replayed, policy=choose_fullest),
-}
-# The same with kube-scheduler's default scores, for ``python -m bench page``.
-DEFAULT_SCORE_WAYS: Ways = {
-    "`replay`": partial(replayed, config={"percentageOfNodesToScore": 100}),
-    "numpy": default_scores_loop,
-}
-# Jobs wait in a batch queue, without and with backfilling. These ways return the waits.
-FIFO_WAYS: Ways = {
-    "`replay`": partial(replayed_waits, queue="fifo"),
-    "Lists, pruned": fifo_loop,
-    "Sorted nodes": sorted_loop_waits,
-}
-BACKFILL_WAYS: Ways = {
-    "`replay`": partial(replayed_waits, queue="backfill"),
-    "Sorted nodes": lambda jobs, node_count: BackfillLoop(jobs, node_count).run(),
-}
-if find_spec("numba"):
+PLAIN_LOOPS = ("Lists, pruned", "Sorted nodes", "numpy")  # the contenders that are hand-written Python
+HAS_NUMBA = find_spec("numba") is not None
+if HAS_NUMBA:
     from bench.peers.numba_loop import numba_default_scores_loop, numba_loop
 
-    WAYS["numba"] = numba_loop
-    DEFAULT_SCORE_WAYS["numba"] = numba_default_scores_loop
+    CONTENDERS["packing"]["numba"] = numba_loop
+    CONTENDERS["default scores"]["numba"] = numba_default_scores_loop
 
 
-def round_seconds(ways: Mapping[str, Callable[[], Any]], rounds: int, unit_count: int) -> dict[str, Seconds]:
-    """Return each way's CPU time for one of the ``unit_count`` episodes or decisions of a call. Check that all give the same result."""
+def round_seconds(contenders: Mapping[str, Callable[[], Any]], rounds: int, unit_count: int) -> dict[str, Seconds]:
+    """Return each contender's CPU time for one of the ``unit_count`` episodes or decisions of a call. All must give the same result."""
 
     def measure(name: str) -> float:
-        result, seconds = timed_call(ways[name])
+        result, seconds = timed_call(contenders[name])
         assert np.array_equal(np.array(result, int), expected), name
         return seconds / unit_count
 
     # A first call builds kubesim's engine, or compiles numba's loop.
-    first_results = [way() for way in ways.values()]
+    first_results = [contender() for contender in contenders.values()]
     expected = np.array(first_results[0], int)
-    return alternate({name: partial(measure, name) for name in ways}, rounds)
+    return alternate({name: partial(measure, name) for name in contenders}, rounds)
 
 
-def episode_seconds(node_count: int, job_count: int, rounds: int, ways: Ways = WAYS, load: float = LIGHT_LOAD) -> dict[str, Seconds]:
-    """Return the CPU time of an episode in each way. ``load`` is the share of the cores that the jobs ask for."""
+def episode_seconds(node_count: int, job_count: int, rounds: int, case: str = "packing", load: float = LIGHT_LOAD) -> dict[str, Seconds]:
+    """Return the CPU time of an episode for each contender. ``load`` is the share of the cores that the jobs ask for."""
 
-    def run_episodes(way: Callable[[Jobs, int], Any]) -> Any:
-        return [way(jobs, node_count) for jobs in workloads]
+    def run_episodes(contender: Callable[[Jobs, int], Any]) -> Any:
+        return [contender(jobs, node_count) for jobs in workloads]
 
     episode_count = max(JOBS_PER_ROUND // job_count, 1)
     workloads = [draw_jobs(np.random.default_rng(seed), job_count, node_count, load) for seed in range(episode_count)]
-    return round_seconds({name: partial(run_episodes, way) for name, way in ways.items()}, rounds, episode_count)
+    return round_seconds({name: partial(run_episodes, contender) for name, contender in CONTENDERS[case].items()}, rounds, episode_count)
 
 
 def fifo_seconds(job_count: int, rounds: int) -> dict[str, Seconds]:
     """Return the CPU time of an episode in which jobs wait in order."""
-    return episode_seconds(FEW_NODES, job_count, rounds, FIFO_WAYS, load=1.2)
+    return episode_seconds(FEW_NODES, job_count, rounds, "fifo", load=1.2)
 
 
 def backfill_seconds(node_count: int, job_count: int, rounds: int) -> dict[str, Seconds]:
     """Return the CPU time of an episode with backfilling, in which a queue forms once the nodes are full."""
-    return episode_seconds(node_count, job_count, rounds, BACKFILL_WAYS, load=1.0)
+    return episode_seconds(node_count, job_count, rounds, "backfill", load=1.0)
 
 
 def fastest_loop(seconds: Mapping[str, Seconds]) -> Seconds:
     """Return the times of the plain loop with the lowest median."""
-    return min((times for name, times in seconds.items() if name in LOOPS), key=median)
+    return min((times for name, times in seconds.items() if name in PLAIN_LOOPS), key=median)
 
 
 def replay_row(node_count: int, job_count: int, rounds: int) -> str:
-    """Return a table row: the milliseconds of an episode in each way, and the fastest plain loop's time divided by kubesim's."""
+    """Return a table row: the milliseconds of an episode for each contender, and the fastest plain loop's time divided by kubesim's."""
     seconds = episode_seconds(node_count, job_count, rounds)
     ratio = ratio_text(seconds["`replay`"], fastest_loop(seconds))
     cells = " | ".join(figure(1e3 * median(each)) for each in seconds.values())
     return f"| {node_count} | {job_count:,} | {cells} | {ratio} |"
 
 
-def vector_way(mode: str, env_count: int, job_count: int) -> Callable[..., Any]:
+def vector_contender(mode: str, env_count: int, job_count: int) -> Callable[..., Any]:
     """Return a function that runs one episode in each environment.
 
     ``mode`` is "plain" for hand-written numpy, "vector_entry_point" for kubesim's ``SchedulingVectorEnv``, or "sync" for Gymnasium's
@@ -206,13 +207,13 @@ def step_to_the_end(envs: Any, job_count: int, seed: int | None = 0) -> Any:
 
 
 def decision_seconds(env_count: int, job_count: int, rounds: int) -> dict[str, Seconds]:
-    """Return the CPU time of a decision in each way, with the drawing of the jobs, the resets and the policy."""
-    ways = {mode: vector_way(mode, env_count, job_count) for mode in ("plain", "vector_entry_point", "sync")}
-    return round_seconds(ways, rounds, env_count * job_count)
+    """Return the CPU time of a decision for each contender, with the drawing of the jobs, the resets and the policy."""
+    contenders = {mode: vector_contender(mode, env_count, job_count) for mode in ("plain", "vector_entry_point", "sync")}
+    return round_seconds(contenders, rounds, env_count * job_count)
 
 
 def vector_row(env_count: int, job_count: int, rounds: int) -> str:
-    """Return the microseconds of a decision in each way."""
+    """Return the microseconds of a decision for each contender."""
     cells = " | ".join(figure(1e6 * median(each)) for each in decision_seconds(env_count, job_count, rounds).values())
     return f"| {env_count} | {job_count:,} | {cells} |"
 
@@ -240,11 +241,11 @@ def main(rounds: int, episodes: int, node_counts: tuple[int, ...]) -> None:
     """Print the peak memory over many episodes, the milliseconds of a replay, and the microseconds of a step."""
     if episodes:
         print_memory("replay", partial(replay_ten, np.random.default_rng(0)), episodes)
-        step_ten = vector_way("vector_entry_point", env_count=10, job_count=100)
+        step_ten = vector_contender("vector_entry_point", env_count=10, job_count=100)
         print_memory("vector environment", partial(step_ten, seed=None), episodes)
     if not rounds:
         return
-    click.echo(f"| Nodes | Jobs | {' | '.join(WAYS)} | The fastest plain loop over `replay` |")
+    click.echo(f"| Nodes | Jobs | {' | '.join(CONTENDERS['packing'])} | The fastest plain loop over `replay` |")
     for node_count in node_counts:
         for job_count in (100, 1000, 10_000):
             click.echo(replay_row(node_count, job_count, rounds))

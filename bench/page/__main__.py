@@ -25,7 +25,7 @@ from bench import shapes
 from bench.__main__ import median_runs, run_in_child
 from bench.cluster.inputs import owned_applications
 from bench.cluster.workloads import WORKLOADS
-from bench.engine import episodes, real_scheduler, replay
+from bench.engine import episodes, large_replay, real_scheduler, replay
 from bench.etcd import etcd_puts, quorum, store
 from bench.figures import figure, markdown
 from bench.peers.control_plane import missing_binaries
@@ -121,7 +121,7 @@ def engine_rows(scale: float, openb: Path) -> Iterator[Row]:
             yield compared("The same", seconds["`replay`"], "Loop compiled by numba", seconds["numba"])
     # This row uses the measurements of the last size above.
     yield compared("The same with a `policy` in Python", seconds["With a `policy`"], "Plain loop with that policy", seconds["numpy"])
-    seconds = episodes.episode_seconds(500, 1000, SHORT_ROUNDS, episodes.DEFAULT_SCORE_WAYS)
+    seconds = episodes.episode_seconds(500, 1000, SHORT_ROUNDS, "default scores")
     yield compared("The same with the default scores", seconds["`replay`"], "Plain loop", episodes.fastest_loop(seconds))
     if "numba" in seconds:
         yield compared("The same", seconds["`replay`"], "Loop compiled by numba", seconds["numba"])
@@ -137,6 +137,10 @@ def engine_rows(scale: float, openb: Path) -> Iterator[Row]:
 
     ours, theirs = replay.openb_seconds(openb, SHORT_ROUNDS)
     yield compared("The openb trace, with shared GPUs", ours, "First fit in a plain loop", theirs)
+
+    for case, workload in large_replay.WORKLOADS.items():
+        times = large_replay.measure(case, round(large_replay.NODE_COUNT * scale), round(large_replay.JOB_COUNT * scale), ROUNDS)
+        yield compared(workload, times.ours, times.peer, times.theirs)
 
     results, ours = replay.timed(lambda: kubesim.replay(generate_trace(round(1e6 * scale))), ROUNDS)
     assert not results.metrics["pods_unscheduled"]
@@ -194,7 +198,7 @@ def main(names: tuple[str, ...], binaries: str | None, openb: Path, scale: float
         "etcd": etcd_rows,
     }
     click.echo(conditions(), err=as_json)
-    if "numba" not in episodes.WAYS:
+    if not episodes.HAS_NUMBA:
         click.echo("numba is not installed, so its rows are left out.", err=as_json)
     if scale != 1:
         click.echo(f"The large workloads run at {scale} of the sizes that their rows name.", err=as_json)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.engine import episodes
+from bench.engine import episodes, large_replay
 from bench.etcd import store
 from bench.page.__main__ import compared
 from bench.peers.sorted_stores import OpenStore
@@ -10,7 +10,7 @@ from bench.rounds import alternate, ratio_text
 
 
 def test_the_loops_choose_the_nodes_of_a_replay():
-    assert episodes.episode_seconds(node_count=20, job_count=1000, rounds=1).keys() >= episodes.LOOPS.keys()
+    assert episodes.episode_seconds(node_count=20, job_count=1000, rounds=1).keys() >= set(episodes.PLAIN_LOOPS)
 
 
 def test_the_fifo_loop_has_the_waits_of_a_replay():
@@ -18,12 +18,17 @@ def test_the_fifo_loop_has_the_waits_of_a_replay():
 
 
 def test_the_loops_with_default_scores_choose_the_nodes_of_a_replay():
-    assert "numpy" in episodes.episode_seconds(node_count=120, job_count=3000, rounds=1, ways=episodes.DEFAULT_SCORE_WAYS)
+    assert "numpy" in episodes.episode_seconds(node_count=120, job_count=3000, rounds=1, case="default scores")
+
+
+@pytest.mark.parametrize("case", large_replay.PEERS)
+def test_the_loops_choose_the_nodes_of_a_large_replay(case):
+    assert len(large_replay.measure(case, node_count=1100, job_count=8000, rounds=1).theirs) == 1
 
 
 def test_the_backfill_loop_has_the_waits_of_a_replay_and_fifo_does_not(monkeypatch):
     assert "Sorted nodes" in episodes.backfill_seconds(node_count=30, job_count=3000, rounds=1)
-    monkeypatch.setitem(episodes.BACKFILL_WAYS, "fifo", episodes.fifo_loop)
+    monkeypatch.setitem(episodes.CONTENDERS["backfill"], "fifo", episodes.fifo_loop)
     with pytest.raises(AssertionError, match="fifo"):
         episodes.backfill_seconds(node_count=30, job_count=3000, rounds=1)
 
