@@ -282,3 +282,19 @@ def test_only_an_apiservers_ip_address_expires(api) -> None:
     wait(api, 30 * MINUTE)
     assert addresses(api) == ["10.96.0.1", "10.96.0.7", "10.96.0.9"]
     assert api.server.kernel.next_time() == -1
+
+
+def test_the_node_port_that_an_external_name_service_names_is_not_its_own(api) -> None:
+    named = service("named", type="ExternalName", externalName="x.example", ports=[{"port": 80, "nodePort": 30001}])
+    api(create("services", "default", named))
+    api(create("services", "default", node_port_service("holder", ("TCP", 80, 30001))))
+    assert api.outcome(patch("services", "default", "named", {"spec": {"type": "NodePort"}}))[0] == 422
+
+
+def test_an_address_that_two_stored_services_have_is_kept_for_the_last(api) -> None:
+    first = api(create("services", "default", service("a", clusterIP="10.96.0.7")))
+    api.server.etcd.execute(Put(b"/registry/services/specs/default/b", changed(first, metadata={**first["metadata"], "name": "b"})))
+    api(delete("services", "default", "a"))
+    assert addresses(api) == ["10.96.0.1", "10.96.0.7"]
+    api(delete("services", "default", "b"))
+    assert addresses(api) == ["10.96.0.1"]

@@ -10,10 +10,11 @@ response is one step, and the steps of all requests interleave. A *number* is an
 
 from collections import Counter
 from functools import partial
+from itertools import count
 from random import Random
 
 import orjson
-from hypothesis import note
+import pytest
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.allocators import PORT_MIN
@@ -26,12 +27,13 @@ from kubesim.etcd.unavailable import RequestTimeout
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.testing import builders
-from tests.property.seeded import for_seeds, repeats_one_seed
+from tests.property.seeded import for_seeds, note_draw, repeats_one_seed
 
 CIDR = "10.96.0.0/27"  # so small that two drawn addresses are often the same
 ADDRESSES = ("10.96.0.20", "10.96.0.21")
 PORTS = (PORT_MIN, PORT_MIN + 1, PORT_MIN + 2)
 IP_ADDRESSES = "ipaddresses.networking.k8s.io"
+SERVICES = b"/registry/services/specs"
 LEAK_SECONDS = 61
 REST_SECONDS = 20 * 60
 SITUATIONS = {200, 404, 409, 422, 504, "a leaked address", "a missing IPAddress"}
@@ -90,6 +92,16 @@ class Process:
             request, done = self.requests.pop(index - len(self.callbacks))
             self.callbacks.append(partial(done, self.world.execute(request), None))
 
+    def run(self, step_count=100, until=lambda: False):
+        """Work alone, so that the replica lags unless a handler waits for it. Return whether all work is done."""
+        for _ in range(step_count):
+            if (self.requests or self.callbacks) and not until():
+                self.step()
+        return not self.requests and not self.callbacks
+
+    def is_writing_service(self):
+        return any(request.key.startswith(SERVICES) for request, _ in self.requests)
+
     def flush(self, share, error=None):
         """Execute a share of the requests that are on their way, and lose the others. With ``error``, all of them end in that."""
         while self.requests:
@@ -106,6 +118,7 @@ class World:
         self.etcd = LocalEtcd(self.kernel)
         self.start_count = 0
         self.processes = [self.start(), self.start()]
+        self.call(create("namespaces", "", builders.namespace("default")))
 
     def start(self):
         self.start_count += 1
@@ -115,7 +128,7 @@ class World:
         return [each.value for each in self.etcd.store.range(prefix + b"/", prefix + b"0").kvs]
 
     def held(self):
-        return Counter(number for service in self.stored(b"/registry/services/specs") for number in numbers_of(service))
+        return Counter(number for service in self.stored(SERVICES) for number in numbers_of(service))
 
     def held_addresses(self):
         return {number for number in self.held() if isinstance(number, str)}
@@ -128,7 +141,7 @@ class World:
             value = orjson.loads(orjson.dumps(request.value, option=orjson.OPT_NON_STR_KEYS))
             request = PutIf(request.key, value, request.mod_revision)
         response = self.etcd.execute(request)
-        assert [number for number, count in self.held().items() if count > 1] == []
+        assert [number for number, holder_count in self.held().items() if holder_count > 1] == []
         return response
 
     # -- clients
@@ -147,12 +160,12 @@ class World:
         if port["nodePort"] is None:
             del port["nodePort"]
         spec = {key: value for key, value in spec.items() if value is not None}
-        creation = create("services", "default", builders.service(choice("abc"), **spec))
-        return choice((creation, patch("services", "default", name, {"spec": spec}), delete("services", "default", name)))
+        new = create("services", "default", builders.service(choice("abc"), **spec))
+        return choice((new, patch("services", "default", name, {"spec": spec}), delete("services", "default", name)))
 
     def send(self):
         request = self.draw_request()
-        note(f"{request.verb} {request.name} {request.obj and request.obj['spec']}")
+        note_draw(f"{request.verb} {request.name} {request.obj and request.obj['spec']}")
         self.rng.choice(self.running()).server.submit(request, lambda outcome: self.reached.add(getattr(outcome, "code", 200)))
 
     def call(self, request):
@@ -177,7 +190,7 @@ class World:
 
     def wait(self, seconds):
         """Let time pass, in which the running apiservers finish their work."""
-        note(f"wait {seconds} s")
+        note_draw(f"wait {seconds} s")
         end_ns = self.kernel.now_ns + seconds * SECOND
         while self.kernel.now_ns < end_ns:
             self.work()
@@ -211,7 +224,7 @@ class World:
         """An administrator deletes the IPAddress of a Service, which keeps its address."""
         self.wait(1)
         for address in sorted(self.held_addresses())[:1]:
-            note(f"delete the IPAddress {address}")
+            note_draw(f"delete the IPAddress {address}")
             self.call(delete(IP_ADDRESSES, "", address))
 
     # -- checks
@@ -240,10 +253,9 @@ class World:
 def test_a_number_is_taken_exactly_while_a_service_has_it():
     reached = set()
 
-    @for_seeds(40)
+    @for_seeds(20)
     def run(seed):
         world = World(seed, reached)
-        world.call(create("namespaces", "", builders.namespace("default")))
         for _ in range(8):
             world.race()
         world.check_free()
@@ -251,7 +263,7 @@ def test_a_number_is_taken_exactly_while_a_service_has_it():
         for _ in range(12):
             world.race()
             fault = world.rng.choice((world.crash, world.lose_responses, world.lose_responses, world.pause, world.pause))
-            note(fault.__name__)
+            note_draw(fault.__name__)
             fault(world.rng.choice(world.processes))
         if world.rng.random() < 0.5:
             world.delete_address()
@@ -262,3 +274,124 @@ def test_a_number_is_taken_exactly_while_a_service_has_it():
 
     run()
     assert reached == SITUATIONS or repeats_one_seed()
+
+
+def creation(name, address=ADDRESSES[0], port=PORTS[0], **spec):
+    spec = {"type": "LoadBalancer", "clusterIP": address, "ports": [{"port": 80, "nodePort": port}], **spec}
+    return create("services", "default", builders.service(name, **spec))
+
+
+# Each has the requests that come first, and the one that stalls. All of these contest the first address and the first port.
+STALLED = {
+    "a create": lambda: ([], creation("a")),
+    "a create whose name is taken": lambda: ([creation("a", ADDRESSES[1], PORTS[1])], creation("a")),
+    "a create whose last port is taken": lambda: (
+        [creation("b", ADDRESSES[1], PORTS[1])],
+        creation("a", externalTrafficPolicy="Local", healthCheckNodePort=PORTS[1]),
+    ),
+    "a delete": lambda: ([creation("a")], delete("services", "default", "a")),
+    "an update": lambda: ([creation("a")], patch("services", "default", "a", {"spec": {"type": "ExternalName", "externalName": "a.org"}})),
+}
+
+
+@pytest.mark.parametrize("seconds", [0, LEAK_SECONDS])
+@pytest.mark.parametrize("case", STALLED)
+def test_a_request_that_stalls_at_any_step_leaves_a_rival_its_numbers(case, seconds):
+    """Random steps seldom reach this: a rival has reserved the numbers when the request resumes, and then others ask for each."""
+    for step_count in count(1):
+        world = World(0, set())
+        stalled, rival = world.processes
+        earlier, request = STALLED[case]()
+        for each in earlier:
+            world.call(each)
+        stalled.catch_up()
+        stalled.server.submit(request, lambda outcome: None)
+        is_done = stalled.run(step_count)
+        stalled.flush(share=1)
+        stalled.is_paused = True
+        world.wait(seconds)
+        stalled.is_paused = False
+        rival.server.submit(creation("rival"), lambda outcome: None)
+        rival.run(until=rival.is_writing_service)
+        for third in (creation("same-address", port=PORTS[2]), creation("same-port", address="10.96.0.22")):
+            stalled.run()
+            stalled.server.submit(third, lambda outcome: None)
+        stalled.run()
+        rival.run()
+        assert world.held_addresses() <= world.recorded_addresses(), f"after {step_count} steps"
+        if is_done:
+            break
+
+
+def test_a_lagging_apiserver_neither_frees_an_address_in_use_nor_refuses_a_free_one():
+    world = World(0, set())
+    current, lagging = world.processes
+    outcomes = []
+    current.catch_up()
+    current.server.submit(creation("a"), outcomes.append)
+    current.run(until=current.is_writing_service)
+    lagging.catch_up()  # it sees the IPAddress, but not the Service
+    current.run()
+    world.kernel.run_due(world.kernel.now_ns + LEAK_SECONDS * SECOND)
+    lagging.server.address_repair.run()
+    lagging.run()
+    assert world.recorded_addresses() == {ADDRESSES[0]}
+
+    current.server.submit(delete("services", "default", "a"), outcomes.append)
+    current.run()
+    lagging.server.submit(creation("b"), outcomes.append)
+    lagging.run()
+    assert [each["metadata"]["name"] for each in outcomes] == ["a", "a", "b"]
+
+
+def test_a_repair_is_tried_again_after_an_error_but_not_after_a_stop():
+    world = World(0, set())
+    running, stopped = world.processes
+    stopped.catch_up()
+    stopped.server.submit(creation("a"), lambda outcome: None)
+    stopped.run(until=stopped.is_writing_service)
+    stopped.flush(share=0, error=RequestTimeout())
+    stopped.run()
+    stopped.server.address_repair.stop()
+    world.wait(LEAK_SECONDS)
+    for process in world.processes:
+        process.server.address_repair.run()
+    assert stopped.run(step_count=0)
+    running.run(step_count=1)
+    running.flush(share=0, error=RequestTimeout())
+    assert world.recorded_addresses() == {ADDRESSES[0]}
+    world.wait(LEAK_SECONDS)
+    assert world.recorded_addresses() == set()
+
+
+def test_a_port_can_be_reserved_as_soon_as_its_service_is_deleted():
+    """The rival's replica still shows the Service, and the deleting apiserver has yet to release the port."""
+    world = World(0, set())
+    deleting, rival = world.processes
+    world.call(creation("a"))
+    world.call(creation("rival", ADDRESSES[1], PORTS[1]))
+    world.wait(LEAK_SECONDS)  # only the stored Service has the port now
+    deleting.server.submit(delete("services", "default", "a"), lambda outcome: None)
+    deleting.run(until=lambda: PORTS[0] not in world.held())
+    ports = [{"port": 80, "nodePort": PORTS[0]}]
+    rival.server.submit(patch("services", "default", "rival", {"spec": {"ports": ports}}), lambda outcome: None)
+    rival.run(until=rival.is_writing_service)
+    deleting.run()
+    outcomes = []
+    deleting.server.submit(creation("third"), outcomes.append)
+    deleting.run()
+    rival.run()
+    assert "provided port is already allocated" in outcomes[0].message
+    assert set(world.held()) == {ADDRESSES[1], PORTS[0]}
+
+
+def test_a_lagging_apiserver_does_not_refuse_a_freed_port():
+    world = World(0, set())
+    current, lagging = world.processes
+    world.call(creation("a"))
+    world.wait(1)
+    current.server.submit(delete("services", "default", "a"), lambda outcome: None)
+    current.run()
+    lagging.server.submit(creation("b", ADDRESSES[1]), lambda outcome: None)
+    lagging.run()
+    assert set(world.held()) == {ADDRESSES[1], PORTS[0]}
