@@ -190,7 +190,7 @@ class EngineState:
             self._sampler.order.remove(name)
 
     def add_pod(self, pod: Object) -> None:
-        """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too.
+        """Add a bound Pod (``spec.nodeName``), and end its nomination. While it is being resized, the requests in its status count too.
 
         A pending Pod takes no room, and the first one gives a warning.
         """
@@ -206,6 +206,8 @@ class EngineState:
             self.recorder.save_pod(info)
         if info.node_name:
             self.cache.add(info)
+            if self.nominator:
+                self.nominator.remove(info.uid)
         self.gangs.add_member(info)
 
     def _with_effective_requests(self, info: PodInfo) -> PodInfo:
@@ -225,7 +227,7 @@ class EngineState:
         return ValueError(f"pod {info.key}: {problem}; remove it first, or give each Pod its own name and uid")
 
     def remove_pod(self, pod: Object) -> None:
-        """Remove a bound Pod and free its resources."""
+        """Remove a bound or nominated Pod, and free its resources."""
         try:
             cached = self.cache.get(pod["metadata"].get("uid"))
         except MALFORMED as error:
@@ -237,6 +239,8 @@ class EngineState:
         if info.facts.features & DEVICES:
             for claim in self.objects.extended_resource_claims(info.uid):
                 self.remove_object("resourceclaims", claim)
+        if self.nominator:
+            self.nominator.remove(info.uid)
         self.waiting.remove(info.uid)
         self.cache.remove(info.uid)
         self.gangs.remove_member(info)
