@@ -67,3 +67,26 @@ def test_a_new_status_of_a_disruption_budget_repeats_the_victim_search_only_on_t
         with patch.object(DisruptionBudgets, "order", autospec=True, side_effect=DisruptionBudgets.order) as order:
             decision = engine.schedule(pod("high", "4", priority=9))
         assert (decision.post_filter.node_name, order.call_count) == (node_name, examined_count)
+
+
+def test_a_new_disruption_budget_changes_the_victims_of_an_equal_pod() -> None:
+    """Without random ties, the Python cycle could reuse the result for the first Pod, since no node and no Pod has changed."""
+    engine = SchedulingEngine(tie_break="first")
+    for name in ("n0", "n1"):
+        engine.add_node(node(name))
+        engine.add_pod(pod(f"on-{name}", "4", on=name, labels={"app": name}))
+    preemptor = engine.parse(pod("high", "4", priority=9))
+    assert engine.decide(preemptor).post_filter.node_name == "n0"
+    engine.set_object("poddisruptionbudgets", {"metadata": {"name": "first"}, "spec": {"selector": {"matchLabels": {"app": "n0"}}}})
+    assert engine.decide(preemptor).post_filter.node_name == "n1"
+
+
+def test_a_nominated_pod_holds_no_room_once_it_is_removed_or_bound_elsewhere() -> None:
+    engine = SchedulingEngine()
+    for name in ("n0", "n1"):
+        engine.add_node(node(name))
+    engine.nominate(pod("removed", "4"), "n0")
+    engine.nominate(pod("bound", "4"), "n0")
+    engine.remove_pod(pod("removed", "4"))
+    engine.add_pod(pod("bound", "4", on="n1"))
+    assert engine.schedule(pod("later", "4")).node_name == "n0"

@@ -75,16 +75,14 @@ class DefaultPreemption(Plugin):
         # Victims are possible only if no PreFilter plugin rejected the Pod, and some Pod of lower priority is on a node.
         may_have_victims = diagnosis.pre_filter is None and self.table.has_pods_below(pod.facts.priority)
         key = ("preempts", pod.facts.priority) if may_have_victims else ("preempts nobody", None)
-        # Pods that share a diagnosis and a priority get the same result, so it is cached on the diagnosis. The cache is bypassed while
+        # Pods that share a diagnosis and a priority get the same failure, so it is cached on the diagnosis. The cache is bypassed while
         # any Pod is nominated, because a change of nominations does not invalidate it.
         if may_have_victims and len(self._nominator):
             return self._find_victims(pod, diagnosis, state, may_have_victims=True)
-        if key not in diagnosis.memo:
-            diagnosis.memo[key] = self._find_victims(pod, diagnosis, state, may_have_victims)
-        outcome: PostFilterResult = diagnosis.memo[key]
-        starts_at_random_node = self.handle.below is not None  # ``below`` draws random integers; see ``_search``
-        if outcome.node_name and starts_at_random_node:  # the next search may find another node
-            del diagnosis.memo[key]
+        outcome: PostFilterResult = diagnosis.memo.get(key) or self._find_victims(pod, diagnosis, state, may_have_victims)
+        # The choice of victims also depends on budgets, start times and a random first node, which a diagnosis does not follow.
+        if not outcome.node_name:
+            diagnosis.memo[key] = outcome
         return outcome
 
     def _find_victims(self, pod: PodInfo, diagnosis: Diagnosis, state: Any, may_have_victims: bool) -> PostFilterResult:
