@@ -242,6 +242,8 @@ class Scheduler(SchedulingLoop):
             self.queue.update(info, changes, old, self.kernel.now_ns)
             if changes and is_parked:  # it has no queueing hints
                 self.queue.activate((info.uid,))
+            if info.uid in self.engine.nominator:
+                self._update_nominated(info)
             if before.nominated_node not in ("", info.nominated_node):
                 self.on_nomination_changed(before, info)
         elif not self.engine.cache.is_assumed(info.uid):
@@ -249,6 +251,16 @@ class Scheduler(SchedulingLoop):
             self.queue.add(info, self.kernel.now_ns)
             self.queue.event(POD_ADD, None, new, self.kernel.now_ns)
         self.wakeup.set()  # run the scheduling loop
+
+    def _update_nominated(self, info: PodInfo) -> None:
+        """Other Pods must fit beside a nominated Pod as it is now. Most updates change only its status, which they do not read."""
+        known, node_name = self.engine.nominator.nomination(info.uid) or (info, "")
+        if _inputs_of_filters(known) != _inputs_of_filters(info):
+            self.engine.nominator.add(info, node_name)
+
+
+def _inputs_of_filters(info: PodInfo) -> tuple[object, ...]:
+    return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating
 
 
 def _occupies_node(pod: Object) -> bool:

@@ -376,3 +376,15 @@ def test_the_status_of_an_owner_is_for_a_users_own_plugins_only(plugins: Any, se
     world.run()
     known = world.scheduler.engine.objects.get("replicasets", "default/web")
     assert known is not None and known["status"]["replicas"] == 1
+
+
+def test_other_pods_must_fit_beside_a_nominated_pod_as_it_is_now(world: World) -> None:
+    world.add_node("n1")
+    world.add_pod("nominated", "4", schedulingGates=[{"name": "g"}])
+    world.call(patch("pods", "default", "nominated", {"status": {"nominatedNodeName": "n1"}}, "strategic", "status"))
+    world.scheduler.start()
+    smaller = {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "1"}}}]}}
+    world.call(patch("pods", "default", "nominated", smaller, "strategic", "resize"))
+    world.add_pod("later", "3")
+    world.run()
+    assert world.node_of("later") == "n1"
