@@ -112,11 +112,13 @@ def check_steps(run, steps):
     error = _failure_of(run, steps)
     if error is None:
         return
+    size = len(steps)  # of the stretches to drop. Long ones come first, which makes the later runs short
     length = None
-    while len(steps) != length:  # a dropped step can make another needless
+    while size > 1 or len(steps) != length:  # a dropped step can make another needless
         length = len(steps)
-        for index in reversed(range(length)):
-            fewer = steps[:index] + steps[index + 1 :]
+        size = max(size // 2, 1)
+        for index in reversed(range(0, length, size)):
+            fewer = steps[:index] + steps[index + size :]
             other_error = _failure_of(run, fewer)
             if type(other_error) is type(error):
                 steps = fewer

@@ -39,6 +39,12 @@ def test_a_pod_that_fits_is_placed_despite_disturbances(seed):
     check_scene(Scene(seed, features_of(seed) + DISTURBANCES, control_planes=1))
 
 
+@for_seeds(1)
+def test_a_pod_that_fits_is_placed_if_cycles_take_time(seed):
+    """Each change comes during a cycle. If it helps the Pod of that cycle, the queue must remember it until the Pod has failed."""
+    check_scene(Scene(seed, features_of(seed), control_planes=1, cycle_ms=20))
+
+
 @for_seeds(2)
 def test_a_pod_that_fits_is_placed_on_three_control_planes(seed):
     check_scene(Scene(seed, features_of(seed), control_planes=3))

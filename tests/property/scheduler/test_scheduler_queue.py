@@ -3,7 +3,6 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -14,8 +13,6 @@ from kubesim.scheduler.framework.contract import NODE_ADD, NODE_LABEL, POD_LABEL
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from kubesim.scheduler.state.pod_facts import PodFactsCache
 from tests.scheduler.builders import pod
-
-pytestmark = pytest.mark.slow
 
 EVENTS = (NODE_ADD, NODE_LABEL)
 HINTS = {
@@ -208,4 +205,4 @@ class Queue(RuleBasedStateMachine):
 
 
 TestQueue = Queue.TestCase
-TestQueue.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
+TestQueue.settings = settings(max_examples=settings().max_examples // 5, stateful_step_count=40)

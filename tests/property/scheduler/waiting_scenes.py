@@ -8,7 +8,9 @@ from bench.shapes import GPU, HOST, REQUIRED, ZONE
 from kubesim import Cluster
 from kubesim.apiserver.requests import patch
 from kubesim.cluster.apply import USER
+from kubesim.kernel import MILLISECOND
 from kubesim.observe.listener import WriteListener
+from kubesim.scheduler import SchedulerConfig
 from tests.property.controllers.other_clients import allow, refuse
 from tests.scheduler.builders import node
 
@@ -25,6 +27,7 @@ CHANGES_FOR = {
 }  # fmt: skip
 CHANGES = ["submit"] * 3 + ["end_pod"] * 4 + ["end_job"] * 3 + ["add_node", "cordon", "resize", "withdraw", "restart_scheduler"]
 CHANGE_COUNT = 12
+PENDING_MAX = 30  # so that slow cycles can retry all Pods within one back-off
 ONE_GPU = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]}}
 DRIVER = "disk.example.com"
 
@@ -72,15 +75,17 @@ def devices():
 class Scene:
     """One drawn cluster. It has only a few features, so that these meet often. Each change is a method."""
 
-    def __init__(self, seed, features, control_planes):
+    def __init__(self, seed, features, control_planes, cycle_ms=0):
         self.rng = rng = Random(seed)
         self.features = features
         self.version = WITH_GANGS if "gangs" in features else {"kubernetes_version": rng.choice(["1.36", "1.37"])}
-        self.is_screened = rng.random() < 0.85
+        self.is_screened = rng.random() < 0.85 and not cycle_ms
         self.job_count = self.object_count = 0
         nodes = [node(f"n{number}", labels={ZONE: f"z{number % 2}"}) for number in range(rng.randint(2, 3))]
         backlog = "screened" if self.is_screened else "upstream"
-        self.cluster = Cluster(nodes, seed=seed, control_planes=control_planes, backlog=backlog, **self.version)
+        self.cycle_ms = cycle_ms
+        options = {"scheduler_config": SchedulerConfig(cycle_ns=cycle_ms * MILLISECOND)} if cycle_ms else {"backlog": backlog}
+        self.cluster = Cluster(nodes, seed=seed, control_planes=control_planes, **options, **self.version)
         self.changes = CHANGES + [change for feature in features for change in CHANGES_FOR.get(feature, ())]
         self.latest_bindings = []  # the names of the Pods that were bound since the last change, in order
         self.cluster.apiserver.audit.append(WriteListener(self._note_write, "pods", "nodes"))
@@ -89,11 +94,20 @@ class Scene:
 
     def make_changes(self):
         """Make one drawn change after another, and yield the name of each."""
-        for change in ["submit"] * 5 + self.rng.choices(self.changes, k=CHANGE_COUNT):
+        for change in ["submit"] * (0 if self.cycle_ms else 5) + self.rng.choices(self.changes, k=CHANGE_COUNT):
             self.latest_bindings.clear()
+            if self.cycle_ms:
+                self._begin_cycle()
             self.history.append(change)
             getattr(self, change)()
             yield change
+
+    def _begin_cycle(self):
+        """Submit a job, and run into the cycle of one of its Pods. That cycle has decided without the change that comes next."""
+        self.history.append("submit, and run into a cycle")
+        if len(self.pods(is_bound=False)) < PENDING_MAX:
+            self.submit()
+        self.cluster.run_for(f"{self.cycle_ms * self.rng.randrange(2) + self.cycle_ms // 2}ms")
 
     def _note_write(self, time_ns, request, obj, revision):
         if request.subresource == "binding":
