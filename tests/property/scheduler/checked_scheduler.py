@@ -195,8 +195,11 @@ class CheckedScheduler(Scheduler):
         self.end_attempt(info.uid, outcome)
 
         attempts = self.attempts[info.uid]
-        attempts.rejection_count += 1
-        attempts.error_count = 0
+        if failure.plugins:
+            attempts.rejection_count += 1
+            attempts.error_count = 0
+        else:  # there is no node. As upstream, a failure that no plugin explains backs off like an error
+            attempts.error_count += 1
         attempts.plugins = failure.plugins
         if failure.nominated == "":
             assert info.uid not in self.engine.nominator
