@@ -1,3 +1,5 @@
+# cython: nonecheck=False
+# The checked build (``make debug``) turns ``nonecheck`` on, with which Cython refuses ``self.count += 1`` without the GIL.
 """Find the best nodes for a Pod without scoring all nodes.
 
 A node's *total* is 1 plus its scores from NodeResourcesFit and NodeResourcesBalancedAllocation. The index sorts the nodes into groups, and
@@ -56,8 +58,9 @@ cdef enum:
 
 cdef enum:  # estimated costs, of which 1 is about a nanosecond
     RUNG_COST = 50     # to score a rung, without its nodes
+    SLOT_COST = 1      # to compare a node's total with the best
     CURSOR_COST = 15   # to begin with a ladder
-    MOVE_COST = 40     # to move a node to another rung
+    MOVE_COST = 50     # to move a node to another rung
     CHANGE_COST = 50   # for the caller, to update a cached total
     BLOCK_COST = 6     # for the caller, to find the best of a block's totals
     RETRY_SHARE = 32   # while searches cost too much, trying another may add one part in this many to the run
@@ -282,6 +285,8 @@ cdef inline void add_cursors(ScoreIndex index, Kind *kind, double cpu_percent, d
     cdef const Query *query = &index.query
     cdef int gain = allocation_gain(index, cpu_percent, memory_percent)
     cdef double pod_skew = cpu_percent - memory_percent if index.has_skew else 0
+    # On a higher rung, the Pod would bring the mean above 100 %, so it cannot fit. ``gain`` is less than 1 too high.
+    cdef int first_rung = min(SCORE_MAX + 1 - gain, <int> SCORE_MAX)
     cdef Py_ssize_t number
     cdef Cursor *cursor
     for number in range(LADDER_COUNT):
@@ -291,7 +296,7 @@ cdef inline void add_cursors(ScoreIndex index, Kind *kind, double cpu_percent, d
         cursor.lowest_ceiling = 1 + gain * query.allocation_weight
         if query.balance_count:
             cursor.lowest_ceiling += balance_ceiling(cursor.ladder, pod_skew, query.scores_change) * query.balance_weight
-        cursor.rung = RUNG_COUNT
+        cursor.rung = first_rung + 1
         descend(index, cursor)
         index.cursor_count += cursor.rung != NO_RUNG
 
@@ -381,7 +386,9 @@ cdef inline void keep_best(ScoreIndex index, const Rung *rung, Py_ssize_t block,
     """Add those slots of a block to ``ties`` that reach the best total. A higher total replaces the earlier ties."""
     cdef const int32_t *totals = index.totals.values
     cdef Py_ssize_t slot
-    for slot in range(block * BLOCK_ROWS, min((block + 1) * BLOCK_ROWS, <Py_ssize_t> rung.count)):
+    cdef Py_ssize_t end = min((block + 1) * BLOCK_ROWS, <Py_ssize_t> rung.count)
+    index.cost += (end - block * BLOCK_ROWS) * SLOT_COST
+    for slot in range(block * BLOCK_ROWS, end):
         if totals[slot] < index.best_total or (allowed_B != NULL and not has_row(allowed_B, rung.rows[slot])):
             continue
         if totals[slot] > index.best_total:
