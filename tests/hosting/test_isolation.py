@@ -158,6 +158,12 @@ def test_the_clocks_and_mocks_of_a_test_stay_its_own(begins_first):
     assert years == [2040] * 3 and (socket.socket.connect, time.sleep) == originals and not time_machine.traveller_stack
 
 
+def test_a_function_starts_and_ends_while_the_test_mocks_the_wall_clock():
+    with Cluster(nodes=0, start_time="2040-06-01T00:00:00Z") as cluster, patch("time.time", return_value=5):
+        assert cluster.spawn(lambda: time.gmtime(time.time()).tm_year).join() == 2040
+        assert time.time() == 5
+
+
 def test_a_function_may_travel_without_moving_the_test():
     def function():
         with time_machine.travel("2001-02-03 12:00 +0000", tick=False):

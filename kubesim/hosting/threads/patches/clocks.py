@@ -85,7 +85,8 @@ def _virtual_wall_clock() -> Iterator[None]:
     """
     stack, travel = time_machine.traveller_stack, time_machine.travel(0, tick=False)
     original_time_ns, original_init = time_machine.Traveller.time_ns, time_machine.Traveller.__init__
-    ours = travel.start()
+    with _built_in_clocks():
+        ours = travel.start()
     stack.insert(0, stack.pop())
 
     def init(traveller: Any, *arguments: Any, **options: Any) -> None:
@@ -105,7 +106,15 @@ def _virtual_wall_clock() -> Iterator[None]:
     finally:
         stack.remove(ours)
         stack.append(ours)
-        travel.stop()
+        with _built_in_clocks():
+            travel.stop()
+
+
+def _built_in_clocks() -> AbstractContextManager[None]:
+    """Return a context without the test's mocks in ``time``. time-machine would treat a mock as a C function, and crash the interpreter."""
+    built_in = [name for name, value in _UNMOCKED.items() if type(value) is BuiltinFunctionType]
+    mocked = [name for name in built_in if type(getattr(time, name)) is not BuiltinFunctionType]
+    return patched_attributes((time, name, _UNMOCKED[name]) for name in mocked)
 
 
 def _sleep(seconds: float) -> Any:
