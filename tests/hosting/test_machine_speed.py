@@ -24,6 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::pytest.Pytes
 
 kopf = pytest.importorskip("kopf")
 kubernetes = pytest.importorskip("kubernetes")
+pytest.importorskip("kubernetes.client.api.core_v1_api")  # slow to import, which inside a program would count towards its timeout
 
 SLOW_SECONDS = ASSUME_BLOCKED_SECONDS + 0.15
 LOCK, SEMAPHORE = threading.Lock(), threading.Semaphore()

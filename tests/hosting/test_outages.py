@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::pytest.Pytes
 
 kopf = pytest.importorskip("kopf")
 kubernetes = pytest.importorskip("kubernetes")
+pytest.importorskip("kubernetes.client.api.core_v1_api")  # slow to import, which inside a program would count towards its timeout
 urllib3 = pytest.importorskip("urllib3")
 LOCK = threading.Lock()
 SEMAPHORE = threading.Semaphore()
@@ -371,13 +372,18 @@ def test_a_command_that_keeps_exiting_during_an_outage_is_restarted(cluster):
     assert names(cluster.run_until_converged()) == ["a"]
 
 
-@pytest.mark.parametrize(("max_workers", "created"), [(2, []), (1, ["a"])])
-def test_a_webhook_that_calls_the_api_admits_a_write_of_the_test(cluster, max_workers, created, tmp_path):
-    """With one worker, the webhook can run only after the held request of the other handler."""
+@pytest.fixture
+def webhook_server(tmp_path):
     authority = certificates.make_authority(is_always_valid=True)
     server = certificates.make_server(authority, ["127.0.0.1"], is_always_valid=True)
     pem = tmp_path / "server.pem"
     pem.write_bytes(server.certificate + server.key)
+    return kopf.WebhookServer(addr="127.0.0.1", cadata=authority.certificate, certfile=pem, pkeyfile=pem)
+
+
+@pytest.mark.parametrize(("max_workers", "created"), [(2, []), (1, ["a"])])
+def test_a_webhook_that_calls_the_api_admits_a_write_of_the_test(cluster, max_workers, created, webhook_server):
+    """With one worker, the webhook can run only after the held request of the other handler."""
 
     def operator():
         mirror()()
@@ -385,7 +391,7 @@ def test_a_webhook_that_calls_the_api_admits_a_write_of_the_test(cluster, max_wo
         @kopf.on.startup()
         def configure(settings, **_):
             settings.execution.max_workers = max_workers
-            settings.admission.server = kopf.WebhookServer(addr="127.0.0.1", cadata=authority.certificate, certfile=pem, pkeyfile=pem)
+            settings.admission.server = webhook_server
             settings.admission.managed = "outage.example.com"
 
         @kopf.on.mutate("secrets", id="label")
@@ -399,6 +405,26 @@ def test_a_webhook_that_calls_the_api_admits_a_write_of_the_test(cluster, max_wo
         assert cluster.run_for("1s").get("Secret", name)["metadata"]["labels"] == {"phase": "Active"}
     assert names(cluster) == created
     assert names(cluster.run_until_converged()) == ["a", "b"]
+
+
+def test_a_webhook_gets_the_lock_of_a_function_whose_request_is_held(cluster, webhook_server):
+    def operator():
+        @kopf.on.startup()
+        def configure(settings, **_):
+            settings.admission.server = webhook_server
+            settings.admission.managed = "outage.example.com"
+
+        @kopf.on.mutate("secrets", id="label")
+        def label(patch, **_):
+            with LOCK:
+                patch.metadata.labels["seen"] = "yes"
+
+    cluster.add_operator(operator)
+    lose_quorum(cluster.run_for("5s"), duration="30s")
+    cluster.spawn(create_with_lock, "a")
+    assert names(cluster.run_for("1s")) == []
+    cluster.apply(secret("a"))
+    assert cluster.get("Secret", "a")["metadata"]["labels"] == {"seen": "yes"}
 
 
 def test_the_fixture_holds_its_operator_but_for_startup_and_cleanup_and_answers_its_client():

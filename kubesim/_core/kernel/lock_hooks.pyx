@@ -118,10 +118,10 @@ cdef object acquire(object lock, tuple arguments, dict options):
 
 cdef int note_release(object lock) except -1:
     # Another thread may have the lock already, and be waiting for the GIL. Until then the holder is unknown, and never a former one.
-    holders_for(lock).pop(address_of(lock), None)
+    holder = holders_for(lock).pop(address_of(lock), None)
     if wakers:
         for wake in tuple(wakers.get(address_of(lock), ())):
-            wake()
+            wake(holder)
     return 0
 
 
@@ -260,7 +260,7 @@ def install(thread_local, wait_hook, waiters):
         thread_local: Its attribute ``thread`` is the calling thread if that is hosted, and otherwise None.
         wait_hook: Gets the lock and the arguments of an ``acquire``, if the lock is taken and its holder or the caller is hosted. It
             returns the call's result, or NotImplemented for the original method.
-        waiters: A dict from the ``id`` of a lock to functions, which are called after each release of that lock.
+        waiters: A dict from the ``id`` of a lock to functions, which are called with the former holder after each release of that lock.
 
     Raises:
         RuntimeError: Hooks are installed already.

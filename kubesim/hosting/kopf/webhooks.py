@@ -16,6 +16,7 @@ from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
 from kubesim.cluster.api_client import ApiClient
 from kubesim.hosting.api.webhooks import call_webhook
 from kubesim.hosting.kopf.runtime import KopfRuntime
+from kubesim.hosting.threads.patches.locks import serve_lock_holders
 from kubesim.hosting.threads.process_loop import ProcessLoop
 from kubesim.server.apiserver.outbound.chain import OutboundInterceptor
 from kubesim.server.apiserver.outbound.dialer import Connection
@@ -87,7 +88,7 @@ class OperatorWebhooks(OutboundInterceptor):
             if not operator.run_round(runtime) or runtime.is_suspended:
                 break  # the operator has failed, or is paused
             is_blocked = not replies and not operator.gateway.waiting
-            if is_blocked and operator.gateway.held.release():
+            if is_blocked and (operator.gateway.held.release() or serve_lock_holders(runtime)):
                 continue  # a request that an outage has held may occupy the event loop, the thread pool or a lock
             if runtime.main.is_running:
                 break  # the operator is stuck in a blocking call

@@ -139,8 +139,7 @@ class Runtime:
             return False
         for each in self.threads:
             is_sleeping = each.deadline_ns is not None and each.loop is None
-            has_free_lock = each.awaited_lock is not None and not lock_hooks.is_taken(each.awaited_lock)
-            if each is not besides and (_awaits_response(each) or has_free_lock or (is_held_up and is_sleeping)):
+            if each is not besides and (_awaits_response(each) or _has_free_lock(each) or (is_held_up and is_sleeping)):
                 return True
         return False
 
@@ -172,13 +171,13 @@ class Runtime:
 
     def notify(self, thread: ProcessThread) -> None:
         """Wake the scheduler, because ``thread`` has blocked, has finished, or has begun to wait in real time."""
+        is_in_round = self.is_in_round  # read first, since the signal may let the round end
         self._signals.put(None)
         if self._is_serving_concurrently:
             for server in self.servers:
                 with suppress(RuntimeError):  # a thread that hung may outlive the loop
                     server.call_soon_threadsafe(lambda: None)  # wakes the server's loop
-        # The current round may already have looked at a thread that it has left behind.
-        if (thread.is_left_behind or not self.is_in_round) and not self.is_dead:
+        elif not is_in_round and not self.is_dead:
             self.on_wake()
 
     def next_timer_ns(self) -> int | None:
@@ -202,6 +201,9 @@ class Runtime:
                 self._timeout = timeout
                 self._deadline = real_seconds() + timeout
                 self._run_until_blocked()
+            # A thread that was left behind may have yielded after the round last looked at it.
+            if any(each.is_left_behind and self._can_run(each) for each in self.threads):
+                self.on_wake()
         finally:
             if self._must_close:
                 self.close()
@@ -265,10 +267,10 @@ class Runtime:
         """Run each thread that is not blocked, and return whether there was any."""
         has_run = False
         for thread in [*self.threads]:
-            while not self.is_dead and not self.is_suspended and thread.can_run(self.clock.now_ns()):
+            while self._can_run(thread):
                 has_run = True
                 self._run_thread(thread)
-                if thread.awaited_lock is not None:
+                if _has_free_lock(thread):
                     continue  # a server that ran concurrently may have held the lock for a moment, which must not change the order
                 if not thread.needs_server:
                     break
@@ -276,6 +278,9 @@ class Runtime:
             if thread.is_finished:
                 self._reap(thread)
         return has_run
+
+    def _can_run(self, thread: ProcessThread) -> bool:
+        return not self.is_dead and not self.is_suspended and thread.can_run(self.clock.now_ns())
 
     def _run_thread(self, thread: ProcessThread) -> None:
         if real_seconds() > self._deadline:
@@ -410,3 +415,8 @@ def _awaits_response(thread: ProcessThread) -> bool:
     if thread.is_running:
         return thread.is_left_behind and not thread.is_detached and thread.real_wait is not FOR_SIGNAL
     return thread.needs_server
+
+
+def _has_free_lock(thread: ProcessThread) -> bool:
+    """Whether a blocked thread waits for a lock that has been released."""
+    return thread.awaited_lock is not None and not lock_hooks.is_taken(thread.awaited_lock)

@@ -28,7 +28,7 @@ from kubesim.hosting.threads.thread import FOR_SIGNAL, FOR_WORKER, ProcessThread
 from kubesim.kernel.time import SECOND
 
 WAIT_SLICE_SECONDS = 0.1
-_wakers: dict[int, list[Callable[[], object]]] = {}  # by a lock's id, what wakes each process that waits for it in virtual time
+_wakers: dict[int, list[Callable[[Any], object]]] = {}  # by a lock's id, what wakes each process that waits for it in virtual time
 
 
 @contextmanager
@@ -80,14 +80,19 @@ def _wait_in_virtual_time(lock: Any, thread: ProcessThread, deadline_ns: int | N
 
 @contextmanager
 def _woken_by_release(lock: Any, thread: ProcessThread) -> Iterator[None]:
+    def wake(holder: object) -> None:
+        # A thread on the real clock can have held the lock only after a release that has woken the process. A second round would be random.
+        if not isinstance(holder, int) or holder == thread.runtime.driver_ident:
+            thread.runtime.wake()
+
     wakers = _wakers.setdefault(id(lock), [])
-    wakers.append(thread.runtime.wake)
+    wakers.append(wake)
     thread.awaited_lock = lock
     try:
         yield
     finally:
         thread.awaited_lock = None
-        wakers.remove(thread.runtime.wake)
+        wakers.remove(wake)
         if not wakers:
             _wakers.pop(id(lock), None)
 
@@ -214,15 +219,30 @@ def _let_holder_finish(lock: Any, has_timeout: bool) -> None:
     if holder is None or holder.is_running or holder.runtime.driver_ident != _thread.get_ident() or holder.runtime.pid != os.getpid():
         return
     runtime = holder.runtime
-    if runtime.is_dead:
-        runtime.unwind(holder)
-    elif not runtime.is_in_round:
-        runtime.serve_held_requests(lambda: _hosted_holder(lock) is None)
-    if _hosted_holder(lock) is not holder or holder.is_running or has_timeout:
+    if _serve_holder(lock, holder) or holder.is_running or has_timeout:
         return
     if _is_reentrant(lock) or not _has_free_threads(runtime):
         cause = f"{runtime.name} holds this lock while it waits for the simulation, which cannot run until this call returns"
         raise ProcessError(f"deadlock: {cause}; take the lock in a spawned function instead\n{holder.stack()}")
+
+
+def serve_lock_holders(runtime: Any) -> bool:
+    """Serve the held requests of other programs whose locks ``runtime`` waits for, and return whether a lock has become free."""
+    for lock in [each.awaited_lock for each in runtime.threads if each.awaited_lock is not None]:
+        holder = _hosted_holder(lock)
+        if holder is not None and holder.runtime is not runtime and _serve_holder(lock, holder):
+            return True
+    return False
+
+
+def _serve_holder(lock: Any, holder: ProcessThread) -> bool:
+    """Let a blocked holder go on if that needs no virtual time, and return whether it has released the lock."""
+    runtime = holder.runtime
+    if runtime.is_dead:
+        runtime.unwind(holder)
+    elif not runtime.is_in_round:
+        runtime.serve_held_requests(lambda: _hosted_holder(lock) is None)
+    return _hosted_holder(lock) is not holder
 
 
 def _acquire_module_lock(thread: ProcessThread, original: Function, module_lock: Any) -> Any:
