@@ -11,6 +11,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.server.apiserver.auth import certificates
 from kubesim.server.embedded import Embedded
 from kubesim.testing import builders
+from tests.server import test_conversion
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")]
 
@@ -409,3 +410,18 @@ def test_the_fixture_runs_an_operator_with_its_webhook(labeller, caplog):
         served.cluster.advance("5s")
         assert served.cluster.get("ConfigMap", "a")["metadata"]["labels"] == {"phase": "Active"}
     assert not [each for each in caplog.records if each.name == "asyncio"]
+
+
+def test_a_watch_and_a_get_are_converted_by_a_webhook(cluster):
+    def read():
+        api = kubernetes.client.CustomObjectsApi()
+        events = kubernetes.watch.Watch().stream(api.list_namespaced_custom_object, "zoo.example", "v2", "default", "lions")
+        specs = [next(events)["object"]["spec"] for _ in range(2)]
+        return [*specs, api.get_namespaced_custom_object("zoo.example", "v2", "default", "lions", "a")["spec"]]
+
+    lion = {"apiVersion": "zoo.example/v1", "kind": "Lion", "metadata": {"name": "a"}, "spec": {"first": "Leo", "last": "Major"}}
+    cluster.webhooks.register(test_conversion.URL, test_conversion.convert)
+    cluster.apply({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", **test_conversion.definition()}, lion)
+    reader = cluster.spawn(read)
+    cluster.run_for("1s").patch("Lion", "a", {"spec": {"last": "Minor"}}, patch_type="merge")
+    assert [each["full"] for each in reader.join("1m")] == ["Leo Major", "Leo Minor", "Leo Minor"]
