@@ -27,6 +27,7 @@ CORE_PROPERTIES = (
     "tests/etcd/raft/test_merging.py",
     "tests/etcd/cluster/test_wal.py",
     "tests/property/test_scheduler_plugins.py",
+    "tests/property/scheduler/test_plugin_calls.py",
     "tests/property/test_scheduler_kernels.py",
     "tests/property/test_scheduler_machine.py",
     "tests/property/test_waiting.py",

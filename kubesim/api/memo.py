@@ -5,9 +5,18 @@ keeps a strong reference to each key, so its id cannot be reused. It is bounded 
 memory addresses. ``evict_if_full`` applies the same eviction to a cache that is an ordinary dict.
 """
 
-from kubesim._core.api.memo import IdentityMemo, clear_memos, evict_if_full, eviction_suspended, module_cache
+from kubesim._core.api.memo import IdentityMemo, SpecMemo, clear_memos, evict_if_full, eviction_suspended, module_cache
 
 NAMES_CACHED = 16_384  # the bound of a cache by the names of resources, definitions or fields, to which each CRD adds
 RELEASES_CACHED = 32  # the bound of a cache by the version of Kubernetes and its gates
 
-__all__ = ["NAMES_CACHED", "RELEASES_CACHED", "IdentityMemo", "clear_memos", "evict_if_full", "eviction_suspended", "module_cache"]
+__all__ = [
+    "NAMES_CACHED",
+    "RELEASES_CACHED",
+    "IdentityMemo",
+    "SpecMemo",
+    "clear_memos",
+    "evict_if_full",
+    "eviction_suspended",
+    "module_cache",
+]

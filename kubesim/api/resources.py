@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from kubesim.api import names, quantity
-from kubesim.api.memo import IdentityMemo, evict_if_full, module_cache
+from kubesim.api.memo import IdentityMemo, SpecMemo
 from kubesim.types import Object
 
 Amounts = dict[str, int]
@@ -176,38 +176,9 @@ def _compute_scored_requests(spec: Object) -> Amounts:
     return total
 
 
-class _SpecMemo:
-    """Cache a function of a Pod spec's resource fields by the identity of those fields.
-
-    An entry is (containers, initContainers, resources, overhead, result). It keeps ``containers`` alive, so the id in its key is not
-    reused.
-    """
-
-    __slots__ = ("_entries", "_function")
-
-    def __init__(self, function: Callable[[Object], Amounts]) -> None:
-        self._function = function
-        self._entries: dict[int, tuple[Any, Any, Any, Any, Amounts]] = module_cache()
-
-    def __call__(self, spec: Object) -> Amounts:
-        containers = spec.get("containers")
-        entry = self._entries.get(id(containers))
-        if (
-            entry is not None
-            and entry[1] is spec.get("initContainers")
-            and entry[2] is spec.get("resources")
-            and entry[3] is spec.get("overhead")
-        ):
-            return entry[4]
-        amounts = self._function(spec)
-        evict_if_full(self._entries, _MEMO_MAX)
-        self._entries[id(containers)] = (containers, spec.get("initContainers"), spec.get("resources"), spec.get("overhead"), amounts)
-        return amounts
-
-
-_requests = _SpecMemo(_compute_requests)
-_limits = _SpecMemo(_compute_limits)
-_scored_requests = _SpecMemo(_compute_scored_requests)
+_requests = SpecMemo(_compute_requests, _MEMO_MAX).of
+_limits = SpecMemo(_compute_limits, _MEMO_MAX).of
+_scored_requests = SpecMemo(_compute_scored_requests, _MEMO_MAX).of
 
 
 def pod_requests(spec: Object) -> Mapping[str, int]:

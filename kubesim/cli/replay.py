@@ -1,7 +1,7 @@
 """``kubesim replay``: replay a recorded or generated trace of Pods on a set of nodes, and print waiting times and resource allocation."""
 
 import time
-from dataclasses import asdict, replace
+from dataclasses import replace
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
@@ -83,7 +83,7 @@ def replay(
         summary |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
         summary["reading"] = results.reading and results.reading.to_dict()
         summary["accounting"] = list(results.accounting)
-        summary["scheduler_routes"] = results.scheduler_routes and asdict(results.scheduler_routes)
+        summary["scheduler_routes"] = results.scheduler_routes and results.scheduler_routes.to_dict()
         summary |= {"sampling": sampling} if sampling else {}
         print_json({**summary, "warnings": results.warnings, "series": list(series)})
     else:

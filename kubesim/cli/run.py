@@ -1,7 +1,7 @@
 """``kubesim run``: create a cluster, apply manifests or generated Pods, and run it until it converges or for a given time."""
 
 import time
-from dataclasses import asdict, replace
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -167,6 +167,6 @@ def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
         "pods_per_second": round(running / wall_seconds, 1) if wall_seconds else 0.0,
         "peak_memory_bytes": peak_memory_bytes(),
         **summary,
-        "scheduler_routes": asdict(cluster.scheduler_routes()),
+        "scheduler_routes": cluster.scheduler_routes().to_dict(),
         "warnings": list(dict.fromkeys(map(str, merge_script_notices(cluster.warnings, in_full=True)))),
     }

@@ -28,6 +28,7 @@ from kubesim.scheduler.config.settings import (
     scheduler_config,
     scheduler_warnings,
     with_plugin,
+    with_plugins,
     with_release,
 )
 from kubesim.scheduler.engine import ScheduleResult, SchedulingEngine
@@ -36,6 +37,7 @@ from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     POD_ADD,
     SKIP,
+    UNSCHEDULABLE,
     UNSIGNABLE,
     ClusterEvent,
     CycleError,
@@ -53,6 +55,7 @@ from kubesim.scheduler.framework.extender import no_transport
 from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
 from kubesim.scheduler.loop.eviction import PreemptedPod, PreemptionLog
 from kubesim.scheduler.placement.plain_profile import PlainProfile
+from kubesim.scheduler.placement.plugin_work import PluginWork
 from kubesim.scheduler.placement.routes import Routes
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
@@ -70,6 +73,7 @@ __all__ = [
     "FITS",
     "POD_ADD",
     "SKIP",
+    "UNSCHEDULABLE",
     "UNSIGNABLE",
     "WATCHED",
     "ClusterEvent",
@@ -87,6 +91,7 @@ __all__ = [
     "Plugin",
     "PluginConfig",
     "PluginError",
+    "PluginWork",
     "PodInfo",
     "PreemptedPod",
     "PreemptionLog",
@@ -114,6 +119,7 @@ __all__ = [
     "scheduler_warnings",
     "watched_resources",
     "with_plugin",
+    "with_plugins",
     "with_release",
     "without_node",
 ]

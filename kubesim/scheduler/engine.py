@@ -33,7 +33,8 @@ from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rej
 from kubesim.scheduler.framework.extender import named_plugin, no_transport
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.plain_profile import PlainProfile
-from kubesim.scheduler.placement.routes import Routes
+from kubesim.scheduler.placement.plugin_work import work_by_plugin
+from kubesim.scheduler.placement.routes import NO_PLUGINS, Routes
 from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL
 from kubesim.scheduler.plugins.default_preemption import may_preempt
@@ -519,7 +520,7 @@ class SchedulingEngine(EngineState):
         return self.placers[facts.scheduler_name].place(run, self.assumptions.assume_at)
 
     def routes(self) -> Routes:
-        """Return how many attempts so far were compiled, and why the others took the slower Python cycle."""
+        """Return how many attempts so far were compiled, why the others took the slower Python cycle, and the work of plugins."""
         placed = rejected = preempting = 0
         python: Counter[str] = Counter()
         for placer in self.placers.values():
@@ -528,7 +529,9 @@ class SchedulingEngine(EngineState):
             preempting += placer.compiled.preempting_count
             if placer.python_counts:
                 python += placer.python_counts
-        return Routes(placed=placed, rejected=rejected, preempting=preempting, python=dict(python.most_common()) if python else {})
+        profiles = ((self.frameworks[name].custom, placer.attempt_count) for name, placer in self.placers.items())
+        plugins = work_by_plugin(profiles) if self._plugins else NO_PLUGINS
+        return Routes(placed, rejected, preempting, python=dict(python.most_common()) if python else {}, plugins=plugins)
 
     def _framework(self, info: PodInfo) -> Framework:
         framework = self.frameworks.get(info.facts.scheduler_name)

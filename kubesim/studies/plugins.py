@@ -2,13 +2,13 @@
 
 import sys
 import traceback
-from collections.abc import Sequence
-from functools import reduce
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from kubesim.scheduler import GpuDevices, Plugin, SchedulerConfig, SchedulerSource, configure_scheduler, with_plugin
+from kubesim.scheduler import Plugin, with_plugins
+
+__all__ = ["load_external_scheduler", "load_plugin", "load_queue", "load_speed", "with_plugins"]
 
 
 def load_plugin(spec: str) -> type[Plugin]:
@@ -81,13 +81,3 @@ def _import_file(file: str) -> ModuleType:
     finally:
         sys.path.remove(folder)
     return module
-
-
-def with_plugins(source: SchedulerSource | None, plugins: Sequence[type[Plugin]]) -> SchedulerConfig:
-    """Return the scheduler configuration of ``source``. Any of ``plugins`` that it does not enable is added to every profile.
-
-    A subclass of ``GpuDevices`` is always enabled at all its extension points, because it would overcommit GPUs with only some of them.
-    """
-    config = configure_scheduler(source, plugins)
-    missing = [each for each in plugins if not config.enables(each.name) or issubclass(each, GpuDevices)]
-    return reduce(with_plugin, missing, config)

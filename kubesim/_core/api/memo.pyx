@@ -96,3 +96,31 @@ cdef class IdentityMemo:
         """Empty the cache."""
         self.results.clear()
         self.objects.clear()
+
+
+cdef class SpecMemo:
+    """Caches a function of a Pod spec's resource fields by the identity of those fields. At most ``size_max`` results are kept.
+
+    An entry is (containers, initContainers, resources, overhead, result). It keeps ``containers`` alive, so that the address in its key is
+    not reused.
+    """
+
+    cdef object function
+    cdef Py_ssize_t size_max
+    cdef dict entries
+
+    def __cinit__(self, function not None, Py_ssize_t size_max):
+        self.function, self.size_max, self.entries = function, size_max, module_cache()
+
+    def of(self, spec):
+        """Return ``function(spec)``."""
+        containers = spec.get("containers")
+        cdef object address = <Py_ssize_t> <void*> containers
+        cdef tuple entry = self.entries.get(address)
+        if entry is not None and entry[1] is spec.get("initContainers") and entry[2] is spec.get("resources"):
+            if entry[3] is spec.get("overhead"):
+                return entry[4]
+        result = self.function(spec)
+        evict_if_full(self.entries, self.size_max)
+        self.entries[address] = (containers, spec.get("initContainers"), spec.get("resources"), spec.get("overhead"), result)
+        return result

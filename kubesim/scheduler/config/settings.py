@@ -17,6 +17,7 @@ from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.plugin_checks import never_called_warnings
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.state import is_resource_name
 
 SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
@@ -105,6 +106,16 @@ def _unknown_resource_warnings(config: SchedulerConfig) -> Iterator[Problem]:
                 yield Problem(
                     f"plugin {plugin.name}", f"the resource {name!r} has no effect; expected a name such as cpu or nvidia.com/gpu"
                 )
+
+
+def with_plugins(source: SchedulerSource | None, plugins: Sequence[type[Plugin]]) -> SchedulerConfig:
+    """Return the scheduler configuration of ``source``. Any of ``plugins`` that it does not enable is added to every profile.
+
+    A subclass of ``GpuDevices`` is always enabled at all its extension points, because it would overcommit GPUs with only some of them.
+    """
+    config = configure_scheduler(source, plugins)
+    missing = [each for each in plugins if not config.enables(each.name) or issubclass(each, GpuDevices)]
+    return reduce(with_plugin, missing, config)
 
 
 def with_plugin(config: SchedulerConfig, plugin: type[Plugin]) -> SchedulerConfig:

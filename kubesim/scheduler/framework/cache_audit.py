@@ -45,6 +45,7 @@ class CacheAudit:
         self._rejection_schedule = audit_schedule()
         self._audit_count = 0
         self.warning = ""
+        self.shares_results = True
 
     def is_filter_due(self, new_codes_K: Any) -> bool:
         """Count a use of cached filter results, given the codes that were just computed or None. Return whether to audit it.
@@ -76,7 +77,7 @@ class CacheAudit:
         return np.array([*range(self._audit_count % step, table.row_count, step), *last_changed])
 
     def _distrust(self, point: str, node_name: str | None) -> None:
-        share_nothing(self._plugin)
+        self.share_nothing()
         self.warning = (
             f"the plugin {self._plugin.name}: its cached {point} result for the node {node_name} was out of date, so earlier decisions "
             "may be wrong. It is now called for every Pod and node. Put all that it reads of a Pod into `signature`, and set "
@@ -84,7 +85,7 @@ class CacheAudit:
         )
         warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
 
-
-def share_nothing(plugin: Plugin) -> None:
-    """Keep every cache from giving one Pod's results to another."""
-    vars(plugin)["signature"] = lambda pod: UNSIGNABLE  # an instance attribute takes precedence over the class's method
+    def share_nothing(self) -> None:
+        """Keep every cache from giving one Pod's results to another."""
+        self.shares_results = False
+        vars(self._plugin)["signature"] = lambda pod: UNSIGNABLE  # an instance attribute takes precedence over the class's method

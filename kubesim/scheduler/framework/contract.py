@@ -28,6 +28,7 @@ from kubesim.scheduler.state import DomainCache, Gangs, Ints, NodeTable, Objects
 
 SCORE_MAX = 100
 UNSCHEDULABLE = "Unschedulable"
+"""The code of a ``Rejection`` that preemption may resolve."""
 UNRESOLVABLE = "UnschedulableAndUnresolvable"
 ERROR = "Error"  # Reserve, Permit, PreBind or Bind failed without rejecting the Pod; it is retried after back-off
 

@@ -17,11 +17,12 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.score_range import CheckRange, are_scores
+from kubesim._core.scheduler.node_calls import TypeChecked
+from kubesim._core.scheduler.score_range import CheckRange, are_codes, are_scores, cut_floats
 from kubesim.api.checker import choices
 from kubesim.apiserver.requests import Request
 from kubesim.errors import PluginError
-from kubesim.scheduler.framework.cache_audit import CacheAudit, share_nothing
+from kubesim.scheduler.framework.cache_audit import CacheAudit
 from kubesim.scheduler.framework.change_audit import ChangeAudit
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Scope, Skip, Wait
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
@@ -69,6 +70,7 @@ class PluginChecks:
             feasible rows.
         warning: The warning that the scores seem to be fractions, or "".
         audit: Checks the plugin's cached results.
+        filtered_count, scored_count: The rows for which the author's ``filter``, and any ``score``, have returned.
     """
 
     def __init__(self, plugin: Plugin) -> None:
@@ -78,13 +80,15 @@ class PluginChecks:
         self._plugin = plugin
         self.saw_out_of_range = False
         self.warning = ""
+        self.filtered_count = self.scored_count = 0
+        self._saw_not_finite = False
         self._lowest, self._highest = math.inf, -math.inf  # of the float scores so far
         self._may_be_fractions = True  # all those scores lie between two neighbouring integers
         self._raw_score_max = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
         overrides = vars(plugin)  # an instance attribute takes precedence over the class's method
         for name, (types, expected) in RETURN_TYPES.items():
             if _is_user_defined(type(plugin), name):
-                overrides[name] = self._with_type_check(name, getattr(plugin, name), types, expected)
+                overrides[name] = TypeChecked(getattr(plugin, name), types, partial(self._type_error, name, expected))
         if _is_user_defined(type(plugin), "filter"):
             overrides["filter"] = self._with_code_check(plugin.filter)
             if type(plugin).rejection is Plugin.rejection:
@@ -95,7 +99,7 @@ class PluginChecks:
         self._audit_changes()
         gets_pods = _is_user_defined(type(plugin), "pre_filter") or _is_user_defined(type(plugin), "pre_score")
         if gets_pods and type(plugin).signature is Plugin.signature:  # it does not say what it reads of them
-            share_nothing(plugin)
+            self.audit.share_nothing()
 
     def all_warnings(self) -> list[str]:
         """Return the warnings about what the plugin has done so far."""
@@ -111,14 +115,8 @@ class PluginChecks:
     def _error(self, method: str, found: str, expected: str) -> PluginError:
         return PluginError(f"the plugin {self._plugin.name}: {method} returned {found}; expected {expected}")
 
-    def _with_type_check(self, name: str, method: Callable[..., Any], types: tuple[type, ...], expected: str) -> Callable[..., Any]:
-        def checked(*arguments: Any) -> Any:
-            result = method(*arguments)
-            if not isinstance(result, types) or (type(result) is str and not result):
-                raise self._error(name, f"{result!r:.60}", expected)
-            return result
-
-        return checked
+    def _type_error(self, method: str, expected: str, result: Any) -> PluginError:
+        return self._error(method, f"{result!r:.60}", expected)
 
     def _as_row_array(self, method: str, result: Any, rows: RowsOrAll, dtype_kinds: str, description: str) -> Any:
         """Return a result as an array with one value per row. A scalar is repeated for all rows.
@@ -139,12 +137,18 @@ class PluginChecks:
 
     def _with_code_check(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def checked(state: Any, rows: RowsOrAll) -> Any:
-            codes_K = self._as_row_array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
-            if codes_K.dtype.kind == "f" and (is_invalid_K := ~np.isfinite(codes_K) | (codes_K != np.floor(codes_K))).any():
-                raise self._error("filter", str(codes_K[is_invalid_K][0]), "whole reason codes or flags, 0 where the Pod fits")
-            return codes_K
+            codes_K = method(state, rows)
+            count = self._plugin.table.row_count if rows is None else len(rows)
+            self.filtered_count += count
+            return codes_K if are_codes(codes_K, count) else self._as_codes(codes_K, rows)
 
         return checked
+
+    def _as_codes(self, result: Any, rows: RowsOrAll) -> Any:
+        codes_K = self._as_row_array("filter", result, rows, "iubf", "reason codes, 0 where the Pod fits")
+        if codes_K.dtype.kind == "f" and (is_invalid_K := ~np.isfinite(codes_K) | (codes_K != np.floor(codes_K))).any():
+            raise self._error("filter", str(codes_K[is_invalid_K][0]), "whole reason codes or flags, 0 where the Pod fits")
+        return codes_K
 
     def _raise_missing_rejection(self, state: Any, code: int) -> Rejection:
         raise self._error(
@@ -155,18 +159,24 @@ class PluginChecks:
         def checked(state: Any, rows: RowsOrAll) -> Any:
             scores_K = method(state, rows)
             count = self._plugin.table.row_count if rows is None else len(rows)
+            self.scored_count += count
             if are_scores(scores_K, count, self._raw_score_max):
                 return scores_K
-            scores_K = self._as_row_array("score", scores_K, rows, "iubf", "numbers")
-            scores_K = self._truncated(scores_K) if scores_K.dtype.kind == "f" else np.asarray(scores_K, np.int64)
+            whole_K = None if self._may_be_fractions else cut_floats(scores_K, count)
+            scores_K = self._as_integers(scores_K, rows) if whole_K is None else whole_K
             self.saw_out_of_range = self.saw_out_of_range or not are_scores(scores_K, count, self._raw_score_max)
             return scores_K
 
         return checked
 
+    def _as_integers(self, result: Any, rows: RowsOrAll) -> Any:
+        scores_K = self._as_row_array("score", result, rows, "iubf", "numbers")
+        return self._truncated(scores_K) if scores_K.dtype.kind == "f" else np.asarray(scores_K, np.int64)
+
     def _truncated(self, scores_K: Any) -> Any:
         """Truncate scores to integers, as upstream's int64 does. NaN and infinity become ``NOT_FINITE``, which is out of range."""
         is_finite_K = np.isfinite(scores_K)
+        self._saw_not_finite = self._saw_not_finite or not is_finite_K.all()
         if self._may_be_fractions and is_finite_K.any():
             self._warn_if_fractional(scores_K[is_finite_K])
         return np.where(is_finite_K, scores_K.astype(np.float64), NOT_FINITE).astype(np.int64)
@@ -192,9 +202,11 @@ class PluginChecks:
 
     def check_range(self, raw_F: Ints, scores_F: Ints) -> None:
         """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""
-        is_custom = self._plugin.normalization is Normalization.CUSTOM
-        if self.saw_out_of_range and (raw_F == NOT_FINITE).any():
+        if self._saw_not_finite and (raw_F == NOT_FINITE).any():
             raise self._error("score", "NaN or infinity for a feasible node", "a finite number")
+        is_custom = self._plugin.normalization is Normalization.CUSTOM
+        if is_custom and are_scores(scores_F, len(raw_F), SCORE_MAX):
+            return
         if is_custom and scores_F.shape != raw_F.shape:
             raise self._error("normalize", f"an array of shape {scores_F.shape}", f"{raw_F.shape}")
         if not (is_custom or self.saw_out_of_range):

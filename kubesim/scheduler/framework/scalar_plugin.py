@@ -4,13 +4,15 @@ It adapts them to the vectorised ``Plugin`` interface. There, a node is a *row* 
 returns an integer code for each row: 0 if the Pod fits, and otherwise a number that stands for the reason.
 """
 
-from collections.abc import Callable, Hashable, Mapping
-from typing import Any
+from collections.abc import Hashable, Mapping
+from typing import Any, ClassVar
 
 import numpy as np
 import orjson
 
-from kubesim.api.resources import PODS
+from kubesim._core.scheduler.node_calls import NodeCalls, NodeReader
+from kubesim._core.scheduler.row_results import int_array, score_array
+from kubesim.api.gpus import GPU
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
@@ -32,7 +34,7 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.framework.pod_reads import Reads, View
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll, is_resource_name
-from kubesim.types import Labels, Object
+from kubesim.types import Object
 
 EXTENSION_POINTS_OF = {  # a method name -> the extension points that a subclass enables by defining it
     "pre_enqueue": ("preEnqueue",),
@@ -51,10 +53,12 @@ EXTENSION_POINTS_OF = {  # a method name -> the extension points that a subclass
 EVENTS = (NODE_ADD, NODE_ALLOCATABLE, NODE_LABEL, NODE_TAINT, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
 
 
-class NodeView:
-    """A read-only view of one node. The table's ``_NR`` arrays have a row per node and a column per resource."""
+class NodeView(NodeReader):
+    """A read-only view of one node."""
 
-    __slots__ = ("_row", "_table")
+    __slots__ = ()
+    _table: NodeTable
+    _FULL_NAMES: ClassVar[Mapping[str, str]] = {"gpu": GPU}
 
     def __init__(self, table: NodeTable, row: int) -> None:
         self._table = table
@@ -68,39 +72,8 @@ class NodeView:
         """A copy of the Node."""
         return self._table.copies.node(self._row) or {}
 
-    @property
-    def name(self) -> str:
-        """The node's name."""
-        return self._table.names[self._row] or ""
-
-    @property
-    def labels(self) -> Labels:
-        """A copy of the node's labels."""
-        return {**self._table.labels[self._row]}
-
-    @property
-    def pods(self) -> list[Object]:
-        """The bound and assumed Pods on the node, in the order they were added. Do not change them."""
-        return [info.obj for info in self._table.pods[self._row].values()]
-
-    def allocatable(self, resource: str) -> int:
-        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of others, "gpu" and "pods" too."""
-        if resource == PODS:
-            return int(self._table.pod_count_max_N[self._row])
-        column = self._column(resource)  # do this first: adding a column may replace the array
-        return int(self._table.allocatable_NR.item(self._row, column))
-
-    def free(self, resource: str) -> int:
-        """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
-        if resource == PODS:
-            return self.allocatable(PODS) - len(self._table.pods[self._row])
-        column = self._column(resource)
-        return int(self._table.allocatable_NR.item(self._row, column) - self._table.used_NR.item(self._row, column))
-
     def _column(self, resource: str) -> int:
-        """Return a resource's column in the node table. Raise PluginError for an impossible name, which would otherwise read as 0."""
-        if (column := self._table.columns.find(resource)) >= 0:
-            return column
+        """Add a resource's column to the node table. Raise PluginError for an impossible name, which would otherwise read as 0."""
         if resource != "gpu" and not is_resource_name(resource):
             raise PluginError(
                 f"a plugin reads the resource {resource!r}; expected cpu, memory, gpu, pods, or a full name such as nvidia.com/gpu"
@@ -126,9 +99,8 @@ class ScalarPlugin(Plugin):
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
-        self.__codes: dict[str | Rejection, int] = {}  # 1, 2, ... in the order in which the reasons came up
-        self.__rejections: list[Rejection] = []
         self.__reads = Reads()  # of Pods, by ``filter_node`` and ``score_node``
+        self.__calls = NodeCalls(NodeView, self.__reads)
         self.__last_view: tuple[Object | None, Object] = (None, {})  # a Pod, and the view of it
         if type(self).pre_filter is not ScalarPlugin.pre_filter or type(self).pre_score is not ScalarPlugin.pre_score:
             # These methods get the Pod itself, so what they read is unknown.
@@ -156,17 +128,10 @@ class ScalarPlugin(Plugin):
             self.__last_view = (pod.obj, self.__reads.view(pod.obj))
         return self.__last_view[1]
 
-    def __call(self, method: Callable[[Object, NodeView], Any], pod: Object, row: int) -> Any:
-        """Call a method of the user's. If it fails, it may need real dicts and lists, so give it those of the spec, and then all."""
-        node = NodeView(self.table, row)
-        try:
-            return method(pod, node)
-        except Exception:
-            if not isinstance(pod, View):
-                raise
-            is_spec_plain = not isinstance(pod["spec"], View)
-        (self.__reads if is_spec_plain else self.__reads["spec"]).is_whole = True
-        return self.__call(method, self.__reads.view(pod.value), row)
+    def _kubesim_work(self) -> tuple[int, int, list[str]]:
+        """Return the nodes that were filtered and scored so far, and the paths of what was read of Pods. "" is the whole Pod."""
+        paths = self.__reads.paths() if self.__reads or self.__reads.is_whole else []
+        return self.__calls.filtered_count, self.__calls.scored_count, paths
 
     # -- the ``Plugin`` interface. Its ``state`` argument is what ``pre_filter`` or ``pre_score`` prepared: here, the Pod object.
 
@@ -177,34 +142,26 @@ class ScalarPlugin(Plugin):
         return self.__with_read_tracking(pod) if isinstance(state, View) else state
 
     def filter(self, state: Object, rows: RowsOrAll) -> Ints:
-        return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
+        all_rows = self.table.index(rows).tolist()
+        if getattr(self.filter_row, "__func__", None) is not ScalarPlugin.filter_row:  # a subclass has its own
+            return np.array([self.filter_row(state, row) for row in all_rows], np.int64)
+        return int_array(self.__calls.codes(self.table, self.filter_node, state, all_rows))
 
     def filter_row(self, state: Object, row: int) -> int:
-        if self.table.nodes[row] is None:
-            return 0
-        reason = self.__call(self.filter_node, state, row)
-        if reason is None:
-            return 0
-        code = self.__codes.setdefault(reason, len(self.__codes) + 1)
-        if code > len(self.__rejections):
-            self.__rejections.append(reason if isinstance(reason, Rejection) else Rejection(UNSCHEDULABLE, (reason,)))
-        return code
+        return self.__calls.codes(self.table, self.filter_node, state, [row])[0]
 
     def rejection(self, state: Object, code: int) -> Rejection:
-        return self.__rejections[code - 1]
+        reason = self.__calls.reasons[code - 1]
+        return reason if isinstance(reason, Rejection) else Rejection(UNSCHEDULABLE, (reason,))
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Any:
         return self.__with_read_tracking(pod)
 
     def score(self, state: Object, rows: RowsOrAll) -> Ints:
-        return np.array([self.__raw_score(state, row) for row in self.table.index(rows).tolist()])
+        return score_array(self.__calls.scores(self.table, self.score_node, state, self.table.index(rows).tolist()))
 
     def score_row(self, state: Object, row: int) -> int:
-        return int(self.__raw_score(state, row))
-
-    def __raw_score(self, state: Object, row: int) -> float:
-        score = 0 if self.table.nodes[row] is None else self.__call(self.score_node, state, row)
-        return score if isinstance(score, int) else float(score)
+        return int(self.__calls.scores(self.table, self.score_node, state, [row])[0])
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return dict.fromkeys(EVENTS, always)

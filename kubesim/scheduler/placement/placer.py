@@ -63,6 +63,12 @@ class Placer:
         self.compiled = CompiledCycle(self._source, availability, planner.relations, filters_gpus=framework.gpu_devices is not None)
         self.python_counts: Counter[str] = Counter()
 
+    @property
+    def attempt_count(self) -> int:
+        """The attempts so far, on both routes."""
+        compiled = self.compiled
+        return compiled.placed_count + compiled.rejected_count + compiled.preempting_count + self.python_counts.total()
+
     def decide(self, pod: PodInfo, brief: bool) -> ScheduleResult:
         """Make and count one attempt. With ``brief``, a rejection may lack its per-node diagnosis."""
         outcome = self.compiled.attempt(pod, brief)

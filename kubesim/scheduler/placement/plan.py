@@ -12,7 +12,7 @@ Building a step can cost O(nodes), so a plan is built in three stages, and the f
 NodeResourcesFit and NodeResourcesBalancedAllocation are in no plan. They are fused into one loop, the *resource pass*.
 """
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -31,6 +31,7 @@ from kubesim.scheduler.state import DEVICES, HOST_PORTS, STORAGE, DomainCache, P
 
 # These are compared as exact types, because a subclass may override any method.
 FUSED_PLUGINS = (NodeResourcesFit, NodeResourcesBalancedAllocation)
+NOT_PREPARED = Prepared(None)  # for a filter without PreFilter
 
 
 class Plan:
@@ -38,16 +39,18 @@ class Plan:
 
     Attributes:
         python_scores: The score plugins that run in Python after filtering, because they need the feasible nodes.
+        failed_scores: (plugin, state, exception) of each score that has raised on all nodes. That may not count once they are filtered.
         node_names: The only nodes that PreFilter allows, or None.
     """
 
-    __slots__ = ("filters", "node_names", "python_scores", "scores")
+    __slots__ = ("failed_scores", "filters", "node_names", "python_scores", "scores")
 
     def __init__(self, filters: tuple[Step, ...], scores: tuple[Step, ...], node_names: frozenset[str] | None) -> None:
         self.filters = filters
         self.scores = scores
         self.node_names = node_names
         self.python_scores: tuple[Plugin, ...] = ()
+        self.failed_scores: tuple[tuple[Plugin, Any, Exception], ...] = ()
 
 
 class Stage(NamedTuple):
@@ -204,7 +207,7 @@ class Planner:
     def _add_filter(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> bool:
         """Add a numpy filter to the plan as a mask. Return False if the Pod cannot have a plan."""
         framework, table = self._framework, self._table
-        outcome = plugin.pre_filter(pod) if plugin in framework.pre_filter else Prepared(None)
+        outcome = plugin.pre_filter(pod) if plugin in framework.pre_filter else NOT_PREPARED
         if isinstance(outcome, Skip):
             return True
         if not isinstance(outcome, Prepared) or plugin.may_fail:
@@ -214,10 +217,10 @@ class Planner:
             not_named_N = grown(~table.named_N(outcome.node_names), table.capacity)
             plan.filters += (Reject(not_named_N),)
         if plugin in framework.filter:
-            rejected_N = framework.row_results.codes(plugin, pod, outcome.state).values_N != 0  # the code 0 means that a node passes
+            codes = framework.row_results.codes(plugin, pod, outcome.state)  # the code 0 means that a node passes
             # Checking for an empty mask pays off only for the node rules, whose plan is cached.
-            if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(rejected_N):
-                plan.filters += (Reject(rejected_N),)
+            if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(codes.values_N):
+                plan.filters += (codes.reject_step(),)
         return True
 
     def _add_score(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> None:
@@ -230,7 +233,13 @@ class Planner:
         state = plugin.pre_score(pod, self._table.index(None)) if "preScore" in plugin.extends else None
         if isinstance(state, Skip):
             return
-        raw_N = self._framework.row_results.scores(plugin, pod, state).values_N
+        try:
+            raw_N = self._framework.row_results.scores(plugin, pod, state).values_N
+        except Exception as error:
+            if plugin not in self._framework.custom:
+                raise
+            plan.failed_scores += ((plugin, state, error),)
+            return
         weight = self._framework.weights[plugin.name]
         if plugin.checks is not None and plugin.checks.saw_out_of_range:  # that is an error only on a feasible node
             plan.scores += (plugin.checks.range_step(raw_N),)

@@ -24,9 +24,13 @@ preemption and PodGroups. A Pod with volumes or devices usually counts as compil
 the plugins for those must first work out the allowed nodes.
 """
 
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import InitVar, asdict, dataclass, field
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any
 
 from kubesim._core.scheduler import cycle
+from kubesim.scheduler.placement.plugin_work import PluginWork
 
 # The reasons that the compiled cycle finds itself.
 HAS_DEVICES = cycle.HAS_DEVICES  # "ResourceClaims"
@@ -37,6 +41,7 @@ OTHER = cycle.OTHER  # "unusual amounts, or a full diagnosis"
 CUSTOM = "custom plugin or extender"
 HAS_VOLUMES = "volumes"
 PROFILE = "profile"
+NO_PLUGINS: Mapping[str, PluginWork] = MappingProxyType({})
 
 
 @dataclass(frozen=True)
@@ -53,6 +58,7 @@ class Routes:
         loop: For a replay on the scheduler alone (direct mode), ``"array"`` if it took the fully compiled event loop, and otherwise
             ``"general"``. Empty for any other run.
         loop_reason: The feature that kept the replay from the array loop, such as ``"faults"``.
+        plugins: The ``PluginWork`` of each custom plugin that filters or scores, by its name. ``astuple`` and ``asdict`` leave it out.
     """
 
     placed: int = 0
@@ -61,6 +67,20 @@ class Routes:
     python: dict[str, int] = field(default_factory=dict)
     loop: str = field(default="", compare=False)
     loop_reason: str = field(default="", compare=False)
+    # Programs unpack ``astuple(routes)``, so this is no field. mypy would not know that an InitVar can be read.
+    if TYPE_CHECKING:
+        plugins: Mapping[str, PluginWork] = NO_PLUGINS
+    else:
+        plugins: InitVar[Mapping[str, PluginWork]] = NO_PLUGINS
+
+        def __post_init__(self, plugins: Mapping[str, PluginWork]) -> None:
+            if plugins:
+                object.__setattr__(self, "plugins", plugins)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the form that ``--json`` prints. It has the key ``plugins`` only if there are some."""
+        plugins = {name: asdict(work) for name, work in self.plugins.items()}
+        return asdict(self) | ({"plugins": plugins} if plugins else {})
 
     @property
     def compiled(self) -> int:
@@ -70,6 +90,7 @@ class Routes:
     def __str__(self) -> str:
         lines = [f"{self.compiled:,} compiled ({self.placed:,} placed, {self.rejected:,} rejected, {self.preempting:,} preempting)"]
         lines += [f"{count:,} in Python: {reason}" for reason, count in self.python.items()]
+        lines += [f"{name}: {work}" for name, work in self.plugins.items()]
         if self.loop:
             lines.append(f"in the general loop, because of {self.loop_reason}" if self.loop_reason else "in the array loop")
         return "\n".join(lines)

@@ -12,20 +12,22 @@ which is the fallback. ``_F`` arrays have an item per feasible row.
 """
 
 from collections.abc import Callable
+from functools import reduce
 
 import numpy as np
 
 from kubesim._core.scheduler.cycle import FixedPlan
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.scan import Scan, Step
+from kubesim._core.scheduler.score_range import feasible_rows
 from kubesim._core.scheduler.steps import Score
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.framework.scored import scores_of
+from kubesim.scheduler.framework.scored import scores_after_error, scores_of
 from kubesim.scheduler.placement.plan import Plan, Planner
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import DEVICES, Ints, PodInfo
+from kubesim.scheduler.state import DEVICES, PodInfo
 
 
 class Scanner:
@@ -63,7 +65,7 @@ class Scanner:
         """Sample and score the rows that ``filter`` has left, and return the best, or NO_ROW."""
         if self._percentage != ALL:
             self.scan.apply(self._sampling_steps(plan))
-        if plan.scores or plan.python_scores:
+        if plan.scores or plan.python_scores or plan.failed_scores:
             self._score(pod, plan)
         return self.scan.select()
 
@@ -125,27 +127,29 @@ class Scanner:
     def _score(self, pod: PodInfo, plan: Plan) -> None:
         """Add the scores to the scan's totals: first the compiled steps, then the plugins that must run in Python."""
         self.scan.apply(plan.scores)
-        if not plan.python_scores:
+        if not plan.python_scores and not plan.failed_scores:
             return
-        feasible = self._feasible_rows()
+        feasible, weights = feasible_rows(self.scan), self._framework.weights
+        failed_scores, plan.failed_scores = plan.failed_scores, ()  # their tracebacks refer to the plan
+        weighted = [scores_after_error(plugin, state, feasible, error) * weights[plugin.name] for plugin, state, error in failed_scores]
         if len(feasible) <= 1:  # there is nothing to rank
             return
-        scores_N = np.zeros(self._table.capacity)
         for plugin in plan.python_scores:
             scores_F = scores_of(plugin, pod, feasible, self._framework.row_results)
             if scores_F is not None:
-                scores_N[feasible] += scores_F * self._framework.weights[plugin.name]
+                weighted.append(scores_F * weights[plugin.name])
+        scores_N = np.zeros(self._table.capacity)
+        if weighted:
+            scores_N[feasible] = reduce(np.add, weighted)
         self.scan.apply((Score(scores_N, 1, by_maximum=False),))
-
-    def _feasible_rows(self) -> Ints:
-        return np.flatnonzero(self.scan.feasible_mask(self._table.row_count))
 
     def check(self, pod: PodInfo) -> None:
         """Compare the Pod's feasible rows and totals with those of the numpy plugins. Raises AssertionError. At least O(N)."""
         self._score(pod, self.filter(pod))
         reference = SignatureState(self._framework, pod, bypasses_caches=True)
         feasible = reference.diagnosis().feasible_rows()
-        assert self._feasible_rows().tolist() == feasible.tolist(), f"{pod}: feasible {self._feasible_rows()}, expected {feasible}"
+        found = feasible_rows(self.scan)
+        assert found.tolist() == feasible.tolist(), f"{pod}: feasible {found}, expected {feasible}"
         expected_totals_F = sum(scores_N[feasible] for scores_N in reference.scores().values())
         offsets_F = self.scan.sums()[feasible] - expected_totals_F  # an offset that is equal on all rows does not affect the choice
         assert len(np.unique(offsets_F)) <= 1, f"{pod}: the totals of rows {feasible} differ by {offsets_F}, expected a constant"

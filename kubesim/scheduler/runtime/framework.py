@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.assumptions import BindingHooks
+from kubesim._core.scheduler.row_results import RowResults
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import MINUTE
 from kubesim.scheduler.config.profile import Profile
@@ -33,7 +34,6 @@ from kubesim.scheduler.framework.contract import (
 from kubesim.scheduler.framework.extender import ExtenderPlugin
 from kubesim.scheduler.framework.missing_state import FILTER_ERRORS, SCORE_ERRORS, MissingState, with_missing_state_errors
 from kubesim.scheduler.framework.plugin_checks import PluginChecks
-from kubesim.scheduler.framework.row_answers import RowResultCache
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.default_binder import DefaultBinder
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
@@ -93,7 +93,7 @@ class Framework:
         self.post_bind = self._plugins_at("postBind")
 
         # Caches. ``verdicts`` is for the filters and scores that read only the Node object, and ``row_results`` for any plugin.
-        self.row_results = RowResultCache(handle.table)
+        self.row_results = RowResults(handle.table, Scope, UNSIGNABLE)
         self.verdicts = NodeVerdictCache(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
         self._active_by_features: dict[int, ActivePlugins] = {}
 

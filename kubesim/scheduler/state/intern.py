@@ -17,27 +17,27 @@ class Interner(Generic[V]):
     (1, 0, -1, ['a', 'b'])
     """
 
-    __slots__ = ("_index_of", "_values")
+    __slots__ = ("_values", "index_of")
 
     def __init__(self, values: list[V] | tuple[V, ...] = ()) -> None:
         self._values: list[V] = list(dict.fromkeys(values))
-        self._index_of: dict[V, int] = dict(zip(self._values, range(len(self._values))))
+        self.index_of: dict[V, int] = dict(zip(self._values, range(len(self._values))))
 
     def intern(self, value: V) -> int:
         """Return the value's index, adding the value if it is new. O(1)."""
-        index = self._index_of.get(value)
+        index = self.index_of.get(value)
         if index is None:
-            index = self._index_of[value] = len(self._values)
+            index = self.index_of[value] = len(self._values)
             self._values.append(value)
         return index
 
     def find(self, value: V) -> int:
         """The value's index, -1 if it has none."""
-        return self._index_of.get(value, -1)
+        return self.index_of.get(value, -1)
 
     def find_all(self, values: list[V]) -> list[int]:
         """Return the index of each value. Raises KeyError for a value that was not added."""
-        return list(map(self._index_of.__getitem__, values))
+        return list(map(self.index_of.__getitem__, values))
 
     def __getitem__(self, index: int) -> V:
         return self._values[index]

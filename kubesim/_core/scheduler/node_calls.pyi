@@ -1,0 +1,33 @@
+from collections.abc import Callable
+from typing import Any
+
+from kubesim._core.scheduler.pod_views import Reads
+
+class NodeReader:
+    _table: Any
+    _row: int
+    @property
+    def name(self) -> str:
+        """The node's name."""
+    @property
+    def labels(self) -> dict[str, str]:
+        """A copy of the node's labels."""
+    @property
+    def pods(self) -> list[dict[str, Any]]:
+        """The bound and assumed Pods on the node, in the order they were added. Do not change them."""
+    def allocatable(self, resource: str) -> int:
+        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of others, "gpu" and "pods" too."""
+    def free(self, resource: str) -> int:
+        """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
+
+class TypeChecked:
+    def __init__(self, method: Callable[..., Any], types: tuple[type, ...], error: Callable[[Any], Exception]) -> None: ...
+    def __call__(self, *arguments: Any) -> Any: ...
+
+class NodeCalls:
+    reasons: list[Any]
+    filtered_count: int
+    scored_count: int
+    def __init__(self, view_class: type[NodeReader], reads: Reads) -> None: ...
+    def codes(self, table: Any, method: Callable[[Any, Any], Any], pod: Any, rows: list[int]) -> list[int]: ...
+    def scores(self, table: Any, method: Callable[[Any, Any], Any], pod: Any, rows: list[int]) -> list[float]: ...
