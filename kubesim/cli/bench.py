@@ -10,13 +10,14 @@ import subprocess
 import sys
 import time
 from contextlib import nullcontext
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from kubesim.cli.errors import BadInput
-from kubesim.cli.options import bad_input, gates_option, json_option, release_argument, version_option
+from kubesim.cli.options import bad_input, cluster_arguments, gates_option, json_option, plugin_option, release_argument, version_option
 from kubesim.cli.progress import peak_memory_bytes
 from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 SCALE_MAX = 1000
 COLUMNS = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with API", "p50 µs", "p99 µs", "MB", "digest")
+PLUGIN_COLUMNS = ("workload", "plugin", "work")
 Row = dict[str, Any]  # the measurements of one workload, as ``--json`` prints them
 
 
@@ -47,6 +49,7 @@ def bench() -> None:
 @click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Random seed for ties between nodes.")
 @version_option
 @gates_option
+@plugin_option
 @click.option("--cpu", "is_cpu", is_flag=True, help="Measure the process's CPU time, not wall time: for a busy machine.")
 @click.option("--list", "only_list", is_flag=True, help="Print the names of the workloads.")
 @json_option
@@ -58,10 +61,13 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
     per second from create to bound, as scheduler_perf measures it. The exit status is 1 if Pods stay pending unexpectedly. A workload that
     cannot run is skipped with a warning; the exit status is 2 if none is left.
 
+    A test case's scheduler configuration may name a --plugin. If it does not, the plugin is added to every profile.
+
     \b
     Examples:
       kubesim bench scheduling
       kubesim bench scheduling SchedulingBasic --json
+      kubesim bench scheduling SchedulingBasic/500Nodes --plugin mine.py:Mine
       kubesim bench scheduling --file misc/performance-config.yaml --labels integration-test
     """
     from kubesim.workload.scheduler_perf.cases import find
@@ -70,7 +76,9 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
         raise BadInput(f"--scale is {settings['scale']}; expected a number above 0, at most {SCALE_MAX}")
     if settings["batch"] < 1:
         raise BadInput(f"--batch is {settings['batch']}; expected 1 or more")
-    settings["release"] = release_argument()
+    with bad_input():
+        given = cluster_arguments()
+    settings["release"] = release_argument(given)
     cases = _read_cases(path, workload)
     names = [f"{case.name}/{each.name}" for case in cases for each in case.workloads]
     if not names or len(set(names)) < len(names):
@@ -85,7 +93,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
     progress = click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen)
     with progress as cases_and_workloads:
         if len(chosen) == 1:
-            rows = [_measure(case, each, **settings) for case, each in cases_and_workloads]
+            rows = [_measure(case, each, given.get("scheduler_plugins", ()), **settings) for case, each in cases_and_workloads]
         else:
             rows = [_measure_in_subprocess(case, each, path, **settings) for case, each in cases_and_workloads]
     if not any(rows):
@@ -115,12 +123,16 @@ def _print_results(rows: list[Row], as_json: bool) -> None:
     gates = sorted({gate for row in rows for gate in row["ignored_feature_gates"]})
     if gates and not as_json:
         print_warnings([f"these feature gates keep their defaults: {', '.join(gates)}"])
+    print_warnings(list(dict.fromkeys(warning for row in rows for warning in row.get("warnings", ()))))
     if as_json:
         print_json(rows)
     else:
         summary = f"Scheduled {sum(row['scheduled'] for row in rows):,} Pods in {format_count(len(rows), 'workload')}."
         summary += f" Kubernetes {rows[0]['kubernetes_version']}."
-        print_report(summary, [Section("", COLUMNS, list(map(_table_cells, rows)))])
+        sections = [Section("", COLUMNS, list(map(_table_cells, rows)))]
+        if plugin_cells := [cells for row in rows for cells in _plugin_cells(row)]:
+            sections.append(Section("", PLUGIN_COLUMNS, plugin_cells))
+        print_report(summary, sections)
     problems = [f"{row['workload']}: {problem}" for row in rows for problem in row["problems"]]
     if problems:
         raise click.ClickException("\n".join(problems))
@@ -135,6 +147,7 @@ def _measure_in_subprocess(case: Any, workload: Any, path: str | None, is_cpu: b
     options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None]
     options.append(f"--kubernetes-version={release.git_version}")
     options += [f"--feature-gates={gate}={is_on}" for gate, is_on in release.gates]
+    options += [f"--plugin={spec}" for spec in click.get_current_context().meta.get("cluster", {}).get("plugins", ())]
     if is_cpu:
         options.append("--cpu")
     command = [sys.executable, "-m", "kubesim", "bench", "scheduling", "--json", *options, "--", name]
@@ -149,7 +162,7 @@ def _measure_in_subprocess(case: Any, workload: Any, path: str | None, is_cpu: b
     return row
 
 
-def _measure(case: Any, workload: Any, scale: float, batch: int, seed: int, is_cpu: bool, release: "Release") -> Row:
+def _measure(case: Any, workload: Any, plugins: Any, scale: float, batch: int, seed: int, is_cpu: bool, release: "Release") -> Row:
     """Run one workload of a test case in this process, and return its measurements."""
     from kubesim.scheduler import SchedulerConfig
     from kubesim.workload.scheduler_perf.run import FEATURE_GATES, run
@@ -157,11 +170,13 @@ def _measure(case: Any, workload: Any, scale: float, batch: int, seed: int, is_c
     gc.disable()  # a garbage collection would scan the whole cluster and free nothing
     clock_ns = time.process_time_ns if is_cpu else time.perf_counter_ns
     try:
-        outcome = run(case, workload, clock_ns, seed=seed, scale=scale, config=SchedulerConfig(batch_max=batch, release=release))
+        config = SchedulerConfig(batch_max=batch, release=release)
+        outcome = run(case, workload, clock_ns, seed=seed, scale=scale, config=config, plugins=plugins)
     except ValueError as error:
         raise BadInput(str(error)) from error
     finally:
         gc.enable()
+    of_plugins = {"plugins": {name: asdict(work) for name, work in outcome.plugins.items()}, "warnings": outcome.warnings}
     return {
         "workload": outcome.name,
         "nodes": outcome.node_count,
@@ -184,7 +199,14 @@ def _measure(case: Any, workload: Any, scale: float, batch: int, seed: int, is_c
         "scale": scale,
         "ignored_feature_gates": [gate for gate in workload.feature_gates if gate not in FEATURE_GATES],
         "problems": outcome.problems,
+        **(of_plugins if plugins else {}),
     }
+
+
+def _plugin_cells(row: Row) -> list[tuple[str, str, str]]:
+    from kubesim.scheduler import PluginWork
+
+    return [(row["workload"], name, str(PluginWork(**work))) for name, work in row.get("plugins", {}).items()]
 
 
 def _table_cells(row: Row) -> tuple[Any, ...]:

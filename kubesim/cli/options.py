@@ -90,6 +90,7 @@ VERSION_HELP = "1.34 to 1.37.  [default: that of the dump, or else 1.36]"
 GATES_HELP = "Feature gates, such as GenericWorkload=true. One that is not modelled gets a warning."
 version_option = cluster_option("--kubernetes-version", metavar="VERSION", help=VERSION_HELP)
 gates_option = cluster_option("--feature-gates", metavar="LIST", multiple=True, help=GATES_HELP)
+plugin_option = cluster_option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=PLUGIN_HELP)
 queue_options = option_group(
     cluster_option("--tie-break", type=click.Choice(["seeded", "first"]), help="Which of equally good nodes wins.  [default: seeded]"),
     cluster_option(
@@ -102,7 +103,7 @@ queue_options = option_group(
 scheduler_options = option_group(
     version_option,
     cluster_option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments."),
-    cluster_option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=PLUGIN_HELP),
+    plugin_option,
     queue_options,
 )
 AUTOSCALERS = ("cluster-autoscaler", "karpenter")
@@ -210,12 +211,15 @@ def cluster_arguments() -> dict[str, Any]:
     return given | scheduler_arguments(source, plugins)
 
 
-def release_argument() -> "Release":
-    """Return the release that ``--kubernetes-version`` and ``--feature-gates`` select, for a command without a cluster."""
+def release_argument(given: dict[str, Any] | None = None) -> "Release":
+    """Return the release that ``--kubernetes-version`` and ``--feature-gates`` select, for a command without a cluster.
+
+    ``given`` is the result of ``cluster_arguments``, if the caller has it. Each call of that function runs the user's plugin files.
+    """
     from kubesim.api.release import configure_release
 
     with bad_input():
-        given = cluster_arguments()
+        given = cluster_arguments() if given is None else given
         release = configure_release(given.get("kubernetes_version"), given.get("feature_gates"))
     print_warnings(list(map(str, release.warnings())))
     return release

@@ -63,3 +63,37 @@ def test_a_case_that_cannot_run_is_named_and_the_others_run(tmp_path, capsys) ->
     assert [row["workload"] for row in json.loads(out)] == ["Good/w"]
     assert "skipped Odd: " in err and '"jump"' in err and "skipped New/w: " in err and "scheduling.k8s.io/v9" in err
     assert [main([*command, name]) for name in ("Odd/w", "New", "Good")] == [2, 2, 0]
+
+
+PLUGIN = """
+from kubesim.scheduler import ScalarPlugin
+
+class Fullest(ScalarPlugin):
+    weight = 100
+
+    def score_node(self, pod, node):
+        return len(node.pods)
+"""
+
+
+@pytest.mark.slow
+def test_a_plugin_runs_whether_or_not_the_configuration_names_it(tmp_path, capsys) -> None:
+    (tmp_path / "mine.py").write_text(PLUGIN)
+    profile = {"plugins": {"multiPoint": {"enabled": [{"name": "Fullest"}]}}}
+    config = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "profiles": [profile]}
+    (tmp_path / "config.yaml").write_text(json.dumps(config))
+    operations = [{"opcode": "createNodes", "count": 4}, {"opcode": "createPods", "count": 8, "collectMetrics": True}]
+    case = {"workloadTemplate": operations, "workloads": [{"name": "w"}]}
+    (tmp_path / "perf.yaml").write_text(
+        json.dumps([case | {"name": "Plain"}, case | {"name": "Named", "schedulerConfigPath": "config.yaml"}])
+    )
+    command, option = ["bench", "scheduling", "--file", str(tmp_path / "perf.yaml")], f"--plugin={tmp_path / 'mine.py'}:Fullest"
+    assert main([*command, "Plain", "--json"]) == 0
+    (default,) = json.loads(capsys.readouterr().out)
+    assert main([*command, option, "--json"]) == 0
+    plain, named = json.loads(capsys.readouterr().out)
+    assert plain["digest"] == named["digest"] != default["digest"]
+    assert plain["plugins"]["Fullest"]["scored_nodes"] >= 1
+    assert main([*command, "Named", option]) == 0
+    assert "nodes per attempt" in capsys.readouterr().out
+    assert main([*command, "--plugin", "absent.py:Fullest"]) == 2

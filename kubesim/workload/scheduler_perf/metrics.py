@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from kubesim.scheduler import PluginWork
 from kubesim.types import Object
 from kubesim.workload.scheduler_perf.testbed import Testbed
 
@@ -33,6 +34,8 @@ class Outcome:
     digest: str = ""  # a hash of the node of every measured Pod
     problems: list[str] = field(default_factory=list)  # how the results differ from what the workload expects
     total_ns: int = 0  # all time while metrics were collected, including creates, watches, queueing, binds and Events
+    plugins: dict[str, PluginWork] = field(default_factory=dict)  # of the whole workload, including the Pods that are not measured
+    warnings: list[str] = field(default_factory=list)  # about custom plugins
 
     @property
     def pods_per_second(self) -> float:

@@ -9,7 +9,7 @@ Upstream: test/integration/scheduler_perf/executor.go.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -21,7 +21,7 @@ from kubesim.api.meta import with_metadata
 from kubesim.api.problems import ManifestError, refusal
 from kubesim.api.selectors import from_labels
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.scheduler import ConfigurationError, SchedulerConfig, read_configuration, with_release
+from kubesim.scheduler import ConfigurationError, Plugin, SchedulerConfig, read_configuration, with_plugins, with_release
 from kubesim.types import Object
 from kubesim.workload.scheduler_perf import fixtures
 from kubesim.workload.scheduler_perf.cases import Case, Workload, template_parameter
@@ -41,7 +41,14 @@ FEATURE_GATES = ("GangScheduling", "GenericWorkload", "DRAExtendedResource", "St
 
 
 def run(
-    case: Case, workload: Workload, clock_ns: Callable[[], int], *, seed: int = 0, scale: float = 1.0, config: SchedulerConfig | None = None
+    case: Case,
+    workload: Workload,
+    clock_ns: Callable[[], int],
+    *,
+    seed: int = 0,
+    scale: float = 1.0,
+    config: SchedulerConfig | None = None,
+    plugins: Sequence[type[Plugin]] = (),
 ) -> Outcome:
     """Run a workload of a case.
 
@@ -53,14 +60,20 @@ def run(
         scale: Multiplies every count that a parameter gives, and every count of nodes and Pods. A positive count stays at least 1.
         config: The scheduler's configuration. If the case names a configuration file, that file takes precedence, except for kubesim's
             own settings ``batch_max`` and ``backlog``.
+        plugins: Custom plugin classes, which the case's configuration may name. Any that it does not enable is added to every profile.
 
     Raises:
         ValueError: The workload lacks a parameter, or an operation failed; the message names it.
     """
     if workload.problems:
         raise ManifestError(workload.problems)
-    testbed = Testbed(_scheduler_config(case, workload, config or SchedulerConfig()), seed)
-    return _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
+    testbed = Testbed(_scheduler_config(case, workload, config or SchedulerConfig(), plugins), seed, plugins)
+    outcome = _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
+    if plugins:
+        engine = testbed.scheduler.engine
+        outcome.plugins = dict(engine.routes().plugins)
+        outcome.warnings = [*map(str, engine.warnings), *engine.plugin_warnings()]
+    return outcome
 
 
 def _as_v1_taint_rule(rule: Object) -> Object:
@@ -70,16 +83,17 @@ def _as_v1_taint_rule(rule: Object) -> Object:
     return rule | {"apiVersion": "resource.k8s.io/v1"}
 
 
-def _scheduler_config(case: Case, workload: Workload, config: SchedulerConfig) -> SchedulerConfig:
+def _scheduler_config(case: Case, workload: Workload, config: SchedulerConfig, plugins: Sequence[type[Plugin]]) -> SchedulerConfig:
     gates = {name: is_on for name, is_on in workload.feature_gates.items() if name in FEATURE_GATES}
     release = config.release.with_gates(gates | {"DRADeviceTaintRules": True})  # so that a workload's rules apply in every version
     if case.scheduler_config_path is not None:
         document = load_document(case.scheduler_config_path)
         try:
-            config = replace(read_configuration(document.value), batch_max=config.batch_max, backlog=config.backlog)
+            from_file = read_configuration(document.value, plugins={plugin.name: plugin for plugin in plugins})
+            config = replace(from_file, batch_max=config.batch_max, backlog=config.backlog)
         except ConfigurationError as error:
             raise error.at_lines(str(case.scheduler_config_path), document.line_of) from None
-    return with_release(config, release)
+    return with_release(with_plugins(config, plugins), release)
 
 
 class _Run:

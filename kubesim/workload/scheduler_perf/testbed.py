@@ -4,7 +4,7 @@ It has an apiserver, the scheduler, the garbage collector, and the controllers f
 there are no kubelets, so Pods are bound but never run.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
@@ -22,7 +22,7 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, MINUTE
-from kubesim.scheduler import Scheduler, SchedulerConfig
+from kubesim.scheduler import Plugin, Scheduler, SchedulerConfig
 from kubesim.types import Object
 
 # The admission plugins that can change a placement, except ServiceAccount, TaintNodesByCondition and Priority, which upstream disables.
@@ -42,7 +42,7 @@ class Testbed:
 
     __test__ = False  # keeps pytest from collecting this class
 
-    def __init__(self, config: SchedulerConfig, seed: int) -> None:
+    def __init__(self, config: SchedulerConfig, seed: int, plugins: Sequence[type[Plugin]] = ()) -> None:
         kernel = self.kernel = Kernel(seed=seed)
         # The apiserver serves PodGroups only with this gate. The scheduler keeps the gates of ``config``.
         release = config.release.with_gates({"GenericWorkload": True})
@@ -50,7 +50,7 @@ class Testbed:
         self._kinds = kinds_of(release)
         server = ApiServer(kernel, LocalEtcd(kernel), kinds=self._kinds, release=release, profile=ADMISSION)
         self._client = DirectLink(kernel, server, "scheduler-perf")
-        self.scheduler = Scheduler(kernel, DirectLink(kernel, server, "kube-scheduler"), config)
+        self.scheduler = Scheduler(kernel, DirectLink(kernel, server, "kube-scheduler"), config, plugins=plugins)
         self.scheduler.start()
         controllers = (GarbageCollector(), PersistentVolumeBinder(), ResourceClaimController(), ResourceClaimReservations())
         ControllerManager(kernel, DirectLink(kernel, server, "kube-controller-manager"), controllers, release=release).start()
