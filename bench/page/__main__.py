@@ -25,7 +25,7 @@ from bench import shapes
 from bench.__main__ import median_runs, run_in_child
 from bench.cluster.inputs import owned_applications
 from bench.cluster.workloads import WORKLOADS
-from bench.engine import episodes, large_replay, real_scheduler, replay
+from bench.engine import episodes, large_replay, plugins, real_scheduler, replay
 from bench.etcd import etcd_puts, quorum, store
 from bench.figures import figure, markdown
 from bench.peers.control_plane import missing_binaries
@@ -96,6 +96,9 @@ def scheduling_rows(scale: float) -> Iterator[Row]:
         for key, clock in (("cpu_seconds", "CPU time"), ("algorithm_seconds", "wall time of its algorithm")):
             theirs = [run[key] for run in runs[peer]]
             yield compared("The scheduler alone: one Pod on 5,000 nodes", ours, f"{peer}: {clock}", theirs)
+
+    for workload, with_plugin, in_loop in plugins.measure(SHORT_ROUNDS):
+        yield compared(workload, with_plugin, "Plain loop with that rule", in_loop)
 
 
 def testing_rows(scale: float) -> Iterator[Row]:
