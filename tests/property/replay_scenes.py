@@ -11,7 +11,7 @@ from tests.scheduler import random_clusters
 
 GPU = "nvidia.com/gpu"
 # What a scene is sure to have. It draws the other features that the array loop plays beside that one.
-THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large")
+THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large", "backlog")
 QUEUES = (
     "fifo",
     "sjf",
@@ -71,6 +71,9 @@ class Draws:
         if theme == "large":  # enough nodes for a sample of several blocks, but few jobs, since the general loop is slow
             self.node_count = int(self.one_of([101, 128, 200, 270]))
             self.job_count = 260
+        if theme == "backlog":  # a long batch queue, whose jobs overtake each other
+            self.node_count = int(self.one_of([5, 9, 12]))
+            self.job_count = 10 * self.node_count
         self.has_gangs = theme == "gangs" or (theme in ("queue", "progress") and self.chance(0.5))
         is_plain = theme in ("plain", "fifo")
         self.has_priorities = not self.has_gangs and (theme == "priorities" or (not is_plain and self.chance(0.4)))
@@ -120,6 +123,8 @@ class Draws:
     def times(self, size_J):
         grain = self.one_of([1e-6, 0.0005, 0.0005, 0.001, 1 if self.mean_seconds >= 1 else 0.002])
         load = self.one_of([0.5, 0.9, 1.3, 3]) * (1 if self.node_count < 70 else 3)
+        if self.theme == "backlog":
+            load = 3
         gap = self.mean_seconds * 4 * size_J.mean() / (load * self.cores_N.sum()) if self.chance(0.9) else 0
         arrival_J = self.rng.exponential(gap, self.job_count).cumsum()
         duration_J = self.rng.exponential(self.mean_seconds, self.job_count)
@@ -200,6 +205,8 @@ class Draws:
         options = {}
         if self.theme == "queue":
             options["queue"] = self.one_of(QUEUES)
+        elif self.theme == "backlog":
+            options["queue"] = self.one_of(["srtf", "srtf", "backfill"])
         elif self.theme == "fifo":
             options["queue"] = "fifo"
         elif self.theme == "progress":

@@ -3,8 +3,8 @@
 1. In any drawn *scene* (jobs, nodes and options), both have the same tables, metrics, warnings and digest, and offer the same decisions.
 2. The scenes reach each feature and option of a replay.
 3. They reach each *shortcut* of the array loop, and each case in which it must fall back from one. For example, it handles a Pod's exit
-   without its list of events, unless another Pod exits at the same time. Its index of the best nodes is one too. The general loop has
-   no shortcuts.
+   without its list of events, unless another Pod exits at the same time. Its index of the best nodes is one too, as are those of
+   its batch queues. The general loop has no shortcuts.
 
 replay_scenes.py draws a scene from a seed and a *theme*, a feature that it is sure to have, such as gangs. two_loops.py plays it in both
 loops. A failure shows the first job that differs, the nodes, the options, and a command that repeats it.
@@ -27,10 +27,11 @@ SEEDS = st.integers(0, 2**32)
 # The general loop takes seconds for a large scene of these themes, so the short suite has only their small scenes.
 COSTLY_THEMES = ("gangs", "progress")
 SMALL_SCENE_PODS = 300
-SLOW_THEMES = (*COSTLY_THEMES, "large")  # the short suite plays the last with the fixed seeds
+SLOW_THEMES = (*COSTLY_THEMES, "large", "backlog")  # the short suite plays the last two with the fixed seeds
 # Claims 2 and 3 use fixed seeds, so that they cannot fail by chance.
 FIXED_SEEDS = range(6)
 MORE_FIXED_SEEDS = range(6, 24)
+SUSPENDING_SEED = 15  # its backlog reaches each shortcut of a queue that suspends jobs
 UNINDEXED_SEEDS = (16, 43)  # their large scenes have a node without memory, and too many kinds of node for the index
 
 
@@ -54,6 +55,7 @@ def test_the_scenes_reach_each_feature_and_shortcut():
     # These two themes are cheap, and have the rarest fallbacks.
     runs += [check_drawn_scene(seed, theme) for seed in MORE_FIXED_SEEDS for theme in ("plain", "fifo")]
     runs += [check_drawn_scene(seed, "large") for seed in UNINDEXED_SEEDS]
+    runs.append(check_drawn_scene(SUSPENDING_SEED, "backlog"))
     assert never_true([features_of(run) for run in runs]) == []
     assert never_true([shortcuts_of(run) for run in runs]) == []
 

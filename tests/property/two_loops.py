@@ -14,7 +14,7 @@ from kubesim.scheduler import SchedulerConfig
 from kubesim.studies import workload
 from kubesim.studies.replay.arrays.player import ArrayPlayer
 from tests.property.replay_scenes import draw_scene
-from tests.studies.modes import general_loop
+from tests.studies.modes import general_loop, queue_shortcuts
 
 SHOWN_MAX = 8  # of the nodes, and of the neighbouring jobs
 TIMES = ("created", "bound", "ready", "ended")
@@ -30,19 +30,21 @@ class Played(NamedTuple):
     seen: list[Any]  # what else both loops must show: the digest, or each decision
     player: Any
     slice_count: int = 0  # how often the loop has stopped to check for signals
+    queue_counts: Counter[str] | None = None  # how often its batch queue has taken each shortcut
 
 
 def play(scene, seed):
-    """Run to the end. With an odd seed, the array loop is interrupted every few events. Most seeds make it use its index."""
+    """Run to the end. With an odd seed, the array loop is interrupted every few events. Most seeds make it use its indexes."""
     options = dict(scene.options)
     jobs = workload.read_workload(scene.jobs, until=options.pop("until", None))
-    run = jobs.start(jobs.configure({"nodes": scene.nodes, **options}), seed)
-    if isinstance(run.player, ArrayPlayer) and seed % 2:
-        run.player.work_per_slice = seed % 20
-    pretend_a_size(run.player, seed)
     slices = []
-    results = run.finish(lambda: slices.append(run.player.now_ns))
-    return Played(results, [{"digest": run.digest}], run.player, len(slices))
+    with queue_shortcuts(indexed_nodes_min=1 if seed % 4 else 1000) as queue_counts:
+        run = jobs.start(jobs.configure({"nodes": scene.nodes, **options}), seed)
+        if isinstance(run.player, ArrayPlayer) and seed % 2:
+            run.player.work_per_slice = seed % 20
+        pretend_a_size(run.player, seed)
+        results = run.finish(lambda: slices.append(run.player.now_ns))
+    return Played(results, [{"digest": run.digest}], run.player, len(slices), queue_counts)
 
 
 def pretend_a_size(player, seed):
@@ -134,6 +136,7 @@ def shortcuts_of(played):
     pods = played.results.pods
     counts = player.shortcut_counts()
     index = Counter(player.index_counts())
+    queue = Counter(played.queue_counts)
     is_fifo = player.keeps_arrival_order
     is_sampled = player.shared_plan.sample_size < player.shared_plan.row_count
     has_zones = is_sampled and len(player.shared_plan.piece_blocks) >= len(player.shared_plan.first_pieces)
@@ -173,6 +176,11 @@ def shortcuts_of(played):
         "index: a score that is not linear": index["no_linear_score"],
         "index: too many kinds of node": index["too_many_kinds"],
         "index: a node without memory": index["missing_resource"],
+        "batch queue: a group of nodes without room": queue["skipped_groups"],
+        "batch queue: a misfit that lasts": queue["lasting_misfits"],
+        "batch queue: a misfit that fits again": queue["revived_misfits"],
+        "batch queue: a search of the nodes that gained room": queue["searched_gains"],
+        "batch queue: a node that is too dear by its old keys": queue["unread_nodes"],
         "waits from the log": has_logged_waits,
         "waits from a log in another order": has_logged_waits and pods["job"] != played.results.jobs["name"],
     }

@@ -86,7 +86,7 @@ cdef class Reservations:
             return ANYWHERE
         cdef UnitRequest upper = self.resources.request_like(unit, pod=unit)
         cdef int64_t estimate_ns = self.jobs.estimate_ns_P[unit]
-        cdef int verdict = judge(self, lower, &upper, estimate_ns, limit_N) if self.booked_count else ANYWHERE
+        cdef int verdict = verdict_so_far(self, lower, &upper, estimate_ns, limit_N) if self.booked_count else ANYWHERE
         # Book the outstanding reservations one by one. Each can only take room away, so the rest can wait once the unit is ruled out.
         cdef Py_ssize_t blocked, component = component_of(self, unit)
         while verdict != NOWHERE and self.next_positions[component] < len(self.units):
@@ -95,7 +95,7 @@ cdef class Reservations:
             if component_of(self, blocked) == component:
                 reserve(self, blocked)
                 self.booked_count += 1
-                verdict = judge(self, lower, &upper, estimate_ns, limit_N)
+                verdict = verdict_so_far(self, lower, &upper, estimate_ns, limit_N)
         if verdict != NOWHERE and self.search is not None:
             return self.search.set_limits(lower, &upper, estimate_ns, limit_N)
         return verdict
@@ -110,7 +110,9 @@ cdef class Reservations:
         return self.fit.trials.fits_without_delaying(unit, limit_N, self.units[0], ended_pods)
 
 
-cdef inline int judge(Reservations self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N) noexcept:
+cdef inline int verdict_so_far(
+    Reservations self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N
+) noexcept:
     """Return the verdict of the bookings so far. With shortcuts it is never WITHIN_LIMITS, since the limits can wait for the last one."""
     if self.search is None:
         return self.timeline.fits_around(lower, upper, length_ns, limit_N)

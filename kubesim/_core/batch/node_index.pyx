@@ -15,7 +15,7 @@ Array suffixes: T subtrees, L levels of all resources, R resources, C columns of
 """
 
 from cpython.mem cimport PyMem_Free
-from libc.math cimport INFINITY
+from libc.math cimport INFINITY, sqrt
 from libc.stdint cimport INT64_MAX
 
 from kubesim._core.batch.memory cimport zeroed
@@ -24,7 +24,7 @@ cdef enum:
     CHILD_BITS = 2
     CHILD_COUNT = 4
     SLOTS_PER_ROW_MAX = 2
-    LEVELS_MAX = 17  # for one resource: one in each sixteenth of the largest node, and one for all of it
+    LEVELS_MAX = 33  # for one resource: one in each of 32 ranges of the largest node, and one for all of it
 
 
 cdef class NodeIndex:
@@ -133,7 +133,11 @@ cdef int build(NodeIndex self) except -1:
 
 
 cdef void add_levels(NodeIndex self, Py_ssize_t resource) noexcept:
-    """Divide the largest node into equal ranges, and make a level of the smallest request in each. Few requests thus get exact bounds."""
+    """Divide the largest node into ranges, and make a level of the smallest request in each. Few requests thus get exact bounds.
+
+    The ranges of small amounts are narrower, since most nodes of a full cluster have a little room. If a request of 1.9 cores had the
+    level 0.3, a search would visit all of those. On a node of 32 cores, ranges begin at 1.5, 2 and 2.5 cores, and at 28 and 30.
+    """
     cdef NodeResources resources = self.resources
     cdef Py_ssize_t row, pod, level
     cdef int64_t amount, size_max = 1
@@ -144,7 +148,7 @@ cdef void add_levels(NodeIndex self, Py_ssize_t resource) noexcept:
         smallest[level] = INT64_MAX
     for pod in range(resources.request_PR.shape[0]):
         amount = resources.request_PR[pod, resource]
-        level = <Py_ssize_t> (<double> min(amount, size_max) / size_max * (LEVELS_MAX - 1))
+        level = <Py_ssize_t> (sqrt(<double> min(amount, size_max) / size_max) * (LEVELS_MAX - 1))
         smallest[level] = min(smallest[level], amount)
     for level in range(LEVELS_MAX):
         if smallest[level] != INT64_MAX:

@@ -4,6 +4,7 @@
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
+from kubesim._core.batch.fronts cimport Front
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.partitions cimport Partition, Partitions
 
@@ -22,10 +23,16 @@ cdef struct UnitRequest:  # what a unit requests, treating all its Pods as ident
     int64_t count               # the number of Pods
 
 
+cdef struct SlotGroup:  # many consecutive slots, which a search for room can skip together
+    Front front               # of what is free on their nodes; valid only if ``failure_count`` is FAILURES_PER_FRONT
+    Py_ssize_t failure_count  # the searches that have found no room here since one of the nodes changed, up to that number
+
+
 cdef struct ShortcutCounts:  # how often each shortcut was taken, so that a test can tell that it has reached them
-    int64_t bounded_blocks, filtered_by_nodes
+    int64_t bounded_blocks, skipped_groups, filtered_by_nodes
     int64_t scanned_reservations, indexed_reservations, limits_from_bookings
     int64_t indexed_victims, spared_jobs, displacing_gangs, repeated_plans, dropped_indexes
+    int64_t lasting_misfits, revived_misfits, searched_gains, unread_nodes
 
 
 @cython.final
@@ -54,6 +61,9 @@ cdef class NodeResources:
     cdef bint takes_shortcuts
     cdef bint is_indexed                  # there are enough nodes for an index to pay
     cdef int64_t *most_free_BR            # if so: the most that any node has free in each *block* of consecutive slots, or UNKNOWN
+    cdef SlotGroup *groups                # if so: each has ``1 << group_bits`` slots
+    cdef int group_bits
+    cdef int64_t *group_points            # the memory of their fronts, after one point of scratch space
     cdef int64_t work_allowance
     cdef readonly ShortcutCounts shortcuts
 

@@ -15,6 +15,7 @@ from cpython.mem cimport PyMem_Free
 from libc.stdint cimport INT64_MAX
 from libc.string cimport memcpy
 
+from kubesim._core.batch.fronts cimport POINTS_MAX, add_point, is_within, is_within_front
 from kubesim._core.batch.jobs cimport size_of
 from kubesim._core.batch.memory cimport zeroed
 from kubesim._core.batch.partitions cimport note_change
@@ -22,7 +23,8 @@ from kubesim._core.batch.partitions cimport note_change
 import numpy as np
 
 cdef enum:
-    BLOCK_BITS = 4  # a block has 16 slots
+    BLOCK_BITS = 4          # a block has 16 slots
+    FAILURES_PER_FRONT = 4  # the front of a group costs about as much as this many searches of it
 
 cdef int64_t UNKNOWN = INT64_MAX  # as the most that is free in a block, it rules out no request
 
@@ -56,6 +58,8 @@ cdef class NodeResources:
 
     def __dealloc__(self):
         PyMem_Free(self.most_free_BR)
+        PyMem_Free(self.groups)
+        PyMem_Free(self.group_points)
 
     def resize(self, size_NC, allowed_MN):
         """Set each node's capacity and the sets of allowed nodes. Rows and columns can be added, but not removed."""
@@ -71,7 +75,7 @@ cdef class NodeResources:
         for pod in self.placed_pods():
             add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
 
-    def allow_shortcuts(self, Py_ssize_t indexed_nodes_min, int64_t work_allowance):
+    def allow_shortcuts(self, Py_ssize_t indexed_nodes_min, int64_t work_allowance, int group_bits):
         """Let the parts of the queue, which must be built afterwards, rely on what holds in the array loop.
 
         The nodes never change, a decision takes no time, a Pod works at speed 1 as soon as it is bound, and a gang shares no GPUs.
@@ -79,6 +83,7 @@ cdef class NodeResources:
         Args:
             indexed_nodes_min: With fewer nodes, no index is built.
             work_allowance: A queue that suspends jobs drops its index once that has wasted this much ``NodeIndex.work`` per node.
+            group_bits: A search for room skips groups of ``1 << group_bits`` nodes.
         """
         cdef Py_ssize_t row
         self.takes_shortcuts = True
@@ -87,6 +92,7 @@ cdef class NodeResources:
             return
         cdef Py_ssize_t block_count = (self.partitions.slot_count >> BLOCK_BITS) + 1
         self.most_free_BR = <int64_t *> zeroed(block_count * self.resource_count * sizeof(int64_t))
+        allocate_groups(self, group_bits)
         self.is_indexed = True
         for row in range(self.row_count):
             forget_bounds(self, row)
@@ -166,21 +172,14 @@ cdef class NodeResources:
     cdef Py_ssize_t next_with_room(self, const UnitRequest *request, Py_ssize_t position) noexcept:
         """Return the first position in a request's partition, from this one on, whose node has the amounts of one Pod free; or -1."""
         cdef Py_ssize_t first_slot = request.partition.first_slot
-        cdef Py_ssize_t slot = first_slot + position
+        cdef Py_ssize_t start = first_slot + position
         cdef Py_ssize_t end = first_slot + request.partition.row_count
-        cdef Py_ssize_t block, block_end
-        while slot < end:
-            block = slot >> BLOCK_BITS
-            block_end = min((block + 1) << BLOCK_BITS, end)
-            if not self.is_indexed or has_amounts(most_free_in(self, block), request.amounts, self.resource_count):
-                for slot in range(slot, block_end):
-                    if has_amounts(&self.free_NC[self.partitions.rows[slot], 0], request.amounts, self.resource_count):
-                        return slot - first_slot
-                # Only a search that fails pays for the bounds, so they cost nothing while there is room everywhere.
-                if self.is_indexed and most_free_in(self, block)[0] == UNKNOWN:
-                    compute_bounds(self, block)
-            slot = block_end
-        return -1
+        cdef Py_ssize_t slot
+        if self.is_indexed:
+            slot = search_groups(self, request.amounts, start, end)
+        else:
+            slot = search_slots(self, request.amounts, start, end)
+        return slot - first_slot if slot >= 0 else -1
 
     cdef bint fits_now(self, const UnitRequest *request) noexcept:
         """Return whether all requested Pods fit in what is free."""
@@ -292,16 +291,120 @@ cdef class NodeResources:
         return 0
 
 
+# ---- the search for room ---------------------------------------------------------------------------------------------------------
+# Each search returns the first slot in [start, end) whose node has some amounts free, or -1. It skips slots by two kinds of bound:
+#
+# - A *block* has the most that is free of each resource. That is cheap but loose: free (8, 1) and (1, 8) do not rule out (4, 4).
+# - A *group* of many blocks has a Pareto front, which does. A long queue asks many questions after each exit, and only the group of the
+#   freed node must then be searched.
+#
+# Only searches that fail pay for the bounds, so they cost nothing while there is room everywhere.
+
+cdef inline Py_ssize_t search_groups(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
+    cdef Py_ssize_t number, group_end, slot
+    cdef SlotGroup *group
+    while start < end:
+        number = start >> self.group_bits
+        group = &self.groups[number]
+        group_end = min((number + 1) << self.group_bits, self.partitions.slot_count)
+        if group.failure_count == FAILURES_PER_FRONT and not is_within_sorted(&group.front, amounts_R):
+            self.shortcuts.skipped_groups += 1
+        elif (slot := search_blocks(self, amounts_R, start, min(group_end, end))) >= 0:
+            return slot
+        elif start == number << self.group_bits and group_end <= end:  # a front is of use only to searches of the whole group
+            note_failure(self, group, start, group_end)
+        start = group_end
+    return -1
+
+
+cdef inline Py_ssize_t search_blocks(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
+    cdef Py_ssize_t block, block_end, slot
+    while start < end:
+        block = start >> BLOCK_BITS
+        block_end = min((block + 1) << BLOCK_BITS, end)
+        if has_amounts(most_free_in(self, block), amounts_R, self.resource_count):
+            if (slot := search_slots(self, amounts_R, start, block_end)) >= 0:
+                return slot
+            if most_free_in(self, block)[0] == UNKNOWN:
+                compute_bounds(self, block)
+        start = block_end
+    return -1
+
+
+cdef inline Py_ssize_t search_slots(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
+    cdef Py_ssize_t slot
+    for slot in range(start, end):
+        if has_amounts(&self.free_NC[self.partitions.rows[slot], 0], amounts_R, self.resource_count):
+            return slot
+    return -1
+
+
+cdef int allocate_groups(NodeResources self, int group_bits) except -1:
+    cdef Py_ssize_t number, width = self.resource_count
+    cdef Py_ssize_t group_count = (self.partitions.slot_count >> group_bits) + 1
+    self.group_bits = group_bits
+    self.groups = <SlotGroup *> zeroed(group_count * sizeof(SlotGroup))
+    self.group_points = <int64_t *> zeroed((1 + group_count * <Py_ssize_t> POINTS_MAX) * width * sizeof(int64_t))
+    for number in range(group_count):
+        self.groups[number].front = Front(self.group_points + (1 + number * <Py_ssize_t> POINTS_MAX) * width, 0, width)
+    return 0
+
+
+cdef void note_failure(NodeResources self, SlotGroup *group, Py_ssize_t start, Py_ssize_t end) noexcept:
+    """Count a search that has found no room in a group, and compute the group's front once enough have."""
+    if group.failure_count == FAILURES_PER_FRONT:  # the front has merged points, and was too loose
+        return
+    group.failure_count += 1
+    if group.failure_count < FAILURES_PER_FRONT:
+        return
+    cdef Py_ssize_t row, resource, last = self.resource_count - 1
+    cdef int64_t *point = self.group_points
+    group.front.point_count = 0
+    for row in self.partitions.rows[start:end]:
+        for resource in range(last):
+            point[resource] = max(self.free_NC[row, resource], 0)
+        # The last resource is the number of Pods. It differs from node to node, and would only add points.
+        point[last] = UNKNOWN if self.free_NC[row, last] > 0 else 0
+        if not is_within_front(&group.front, point):
+            add_point(&group.front, point)
+    sort_points(&group.front)
+
+
+cdef inline void sort_points(Front *front) noexcept:
+    """Sort a front by its first resource, the largest first. It has few points, so this is an insertion sort."""
+    cdef Py_ssize_t count, resource, width = front.width
+    cdef int64_t *point
+    for count in range(1, front.point_count):
+        point = front.points_FR + count * width
+        while point != front.points_FR and point[0] > point[-width]:
+            for resource in range(width):
+                point[resource], point[resource - width] = point[resource - width], point[resource]
+            point -= width
+
+
+cdef inline bint is_within_sorted(const Front *front, const int64_t *amounts_R) noexcept:
+    """As ``is_within_front``, after ``sort_points``. Most requests that fail are then compared with a single point."""
+    cdef const int64_t *point = front.points_FR
+    cdef const int64_t *end = point + front.point_count * front.width
+    while point != end and amounts_R[0] <= point[0]:
+        if is_within(amounts_R, point, front.width):
+            return True
+        point += front.width
+    return False
+
+
 cdef inline int64_t *most_free_in(NodeResources self, Py_ssize_t block) noexcept:
     return self.most_free_BR + block * self.resource_count
 
 
 cdef inline void forget_bounds(NodeResources self, Py_ssize_t row) noexcept:
-    cdef Py_ssize_t position, resource
+    cdef Py_ssize_t position, slot, resource
     cdef int64_t *most_R
     if self.is_indexed:
         for position in range(self.partitions.start_N[row], self.partitions.start_N[row + 1]):
-            most_R = most_free_in(self, self.partitions.slots_by_row[position] >> BLOCK_BITS)
+            slot = self.partitions.slots_by_row[position]
+            self.groups[slot >> self.group_bits].failure_count = 0
+            most_R = most_free_in(self, slot >> BLOCK_BITS)
             for resource in range(self.resource_count):
                 most_R[resource] = UNKNOWN
 

@@ -1,7 +1,8 @@
 # Declarations for residents.pyx, which has the running jobs of each node in the order of a queue that suspends jobs.
 # Array suffixes: N nodes, C columns of a node.
 cimport cython
-from libc.stdint cimport int32_t, int64_t
+from libc.math cimport INFINITY
+from libc.stdint cimport INT32_MAX, INT32_MIN, int32_t, int64_t
 
 from kubesim._core.batch.memory cimport reallocate
 from kubesim._core.batch.node_index cimport NodeIndex
@@ -39,7 +40,13 @@ cdef class ResidentIndex(NodeIndex):
     cdef void discard(self, Py_ssize_t row, Py_ssize_t job) noexcept
     cdef const RankedStack *residents_of(self, Py_ssize_t row) noexcept
     cdef int64_t *room_without(self, Py_ssize_t row, Py_ssize_t displaced_count) except NULL
+    cdef int64_t *room_for(self, Py_ssize_t row, const Ranked *rank) except NULL
     cdef int find(self, const UnitRequest *request, Ranked rank, const Ranked *good_enough) except -1
+    cdef int find_among(self, const UnitRequest *request, Ranked rank, const int32_t *rows, Py_ssize_t row_count) except -1
+
+
+cdef inline Ranked behind_all() noexcept:
+    return Ranked(INFINITY, INT32_MIN, INT32_MAX)
 
 
 cdef inline void sink(Ranked *items, Py_ssize_t position, Ranked item) noexcept:

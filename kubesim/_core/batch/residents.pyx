@@ -4,8 +4,12 @@ The *residents* of a node are the jobs that run there, with one entry for each P
 For example, the order is A, B, C, D, and each has 4 cores. A and D fill one node, and B and C another. A Pod of 4 cores goes to the first
 node, where it displaces D. A Pod of 8 cores goes to the second, since B comes after A.
 
-The keys of running jobs change all the time, but at one rate: remaining times fall, and elapsed times grow. The index has each key
-extrapolated to time 0, so a node is read again only when its Pods change. The exact keys are read only on the nodes that a search visits.
+The order is by priority, and then by a *key*, such as the remaining time. The *price* of room is a number for the first job in the order
+that must give way, and is lower for a later job. Among jobs of priority 0, it is minus that job's key.
+
+The keys of running jobs change all the time, but at one rate: remaining times fall, and elapsed times grow. So a price uses the key
+extrapolated to time 0. A job that has 50 s left at t=100 has the price -150, and still has it at t=120, with 30 s left. The index thus
+reads a node again only when its Pods change. Prices are rounded, so the exact keys decide among the few nodes that are cheap enough.
 
 Array suffixes: N nodes, C columns of a node.
 """
@@ -13,7 +17,6 @@ Array suffixes: N nodes, C columns of a node.
 cimport cython
 from cpython.mem cimport PyMem_Free
 from libc.math cimport INFINITY
-from libc.stdint cimport INT32_MAX, INT32_MIN
 from libc.string cimport memmove
 
 from kubesim._core.batch.memory cimport zeroed
@@ -87,6 +90,14 @@ cdef class ResidentIndex(NodeIndex):
             give_way(self, self.residents_N[row].items[position].job)
         return self.room_C
 
+    cdef int64_t *room_for(self, Py_ssize_t row, const Ranked *rank) except NULL:
+        """As ``room_without``, if all residents behind a rank give way."""
+        cdef const RankedStack *residents = self.residents_of(row)
+        cdef Py_ssize_t later_count = 0
+        while later_count < residents.count and precedes(rank, &residents.items[later_count]):
+            later_count += 1
+        return self.room_without(row, later_count)
+
     cdef int find(self, const UnitRequest *request, Ranked rank, const Ranked *good_enough) except -1:
         """Set ``best`` to the room for one Pod that displaces the latest jobs, all of them behind ``rank``. The first node wins a tie.
 
@@ -95,10 +106,25 @@ cdef class ResidentIndex(NodeIndex):
         self.best = vacancy_of(-1, rank)
         if good_enough == NULL:
             self.good_enough = behind_all()
-            return self.search(request, FREE, price_above(self, rank))
+            return self.search(request, price_min=FREE, price_max=price_above(self, rank))
+        # With both limits at one price, all nodes that are cheap enough count as equal, and are visited in the order of their rows.
         self.good_enough = good_enough[0]
-        cdef double price = price_above(self, self.good_enough)
-        return self.search(request, price, price)
+        cdef double accepted_price = price_above(self, self.good_enough)
+        return self.search(request, price_min=accepted_price, price_max=accepted_price)
+
+    cdef int find_among(self, const UnitRequest *request, Ranked rank, const int32_t *rows, Py_ssize_t row_count) except -1:
+        """As ``find`` without ``good_enough``, for a Pod that has no room outside some rows. They may be in any order."""
+        cdef Py_ssize_t row
+        cdef bint has_free_room
+        self.best = vacancy_of(-1, rank)
+        self.good_enough = behind_all()
+        self.request = request
+        for row in rows[:row_count]:
+            has_free_room = self.best.row >= 0 and not self.best.displaced_count
+            if request.allowed_N[row] and not (has_free_room and self.best.row < row):
+                self.residents_of(row)  # the node may have changed since its prices were read, so ``visit`` must not use them
+                self.visit(row)
+        return 0
 
     cdef int read_node(self, Py_ssize_t row) except -1:
         cdef const RankedStack *residents = self.residents_of(row)
@@ -106,13 +132,16 @@ cdef class ResidentIndex(NodeIndex):
         self.offer(self.room_without(row, 0), FREE)
         for resident in residents.items[: residents.count]:
             give_way(self, resident.job)
-            if self.offer(self.room_C, price_of(self, resident)):
+            if self.offer(self.room_C, price_of(self, resident, self.now_ns)):
                 break
         return 0
 
     cdef int visit(self, Py_ssize_t row) except -1:
         cdef Vacancy vacancy = vacancy_of(row, behind_all())
         cdef const RankedStack *residents
+        if self.drift and self.ranked_ns_N[row] != self.now_ns and not is_cheap_enough(self, row):
+            self.resources.shortcuts.unread_nodes += 1
+            return 0
         cdef const int64_t *room_C = self.room_without(row, 0)
         while not self.resources.count_on_node(room_C, self.request):
             residents = self.residents_of(row)
@@ -131,8 +160,16 @@ cdef class ResidentIndex(NodeIndex):
         return 0
 
 
-cdef inline Ranked behind_all() noexcept:
-    return Ranked(INFINITY, INT32_MIN, INT32_MAX)
+cdef inline bint is_cheap_enough(ResidentIndex self, Py_ssize_t row) except -1:
+    """Return whether the request may cost at most ``price_max`` on a node, by the keys as last read. To read them again costs far more."""
+    cdef const RankedStack *residents = &self.residents_N[row]
+    cdef Ranked resident
+    self.room_without(row, 0)
+    for resident in residents.items[: residents.count]:
+        if price_of(self, resident, self.ranked_ns_N[row]) > self.price_max:
+            break
+        give_way(self, resident.job)
+    return self.resources.count_on_node(self.room_C, self.request) > 0
 
 
 cdef inline Vacancy vacancy_of(Py_ssize_t row, Ranked displaced) noexcept:
@@ -155,13 +192,13 @@ cdef inline int give_way(ResidentIndex self, Py_ssize_t job) except -1:
     return 0
 
 
-cdef inline double price_of(ResidentIndex self, Ranked rank) noexcept:
-    """Return a number that stays the same while a job runs, and that is no lower for a job earlier in the order."""
-    cdef double first_key = rank.key - self.drift * self.now_ns * 1e-9
+cdef inline double price_of(ResidentIndex self, Ranked rank, int64_t ranked_ns) noexcept:
+    """Return the price of displacing a job that had this rank at ``ranked_ns``."""
+    cdef double first_key = rank.key - self.drift * ranked_ns * 1e-9
     return 2 * KEY_MAX * rank.priority - min(max(first_key, -KEY_MAX), KEY_MAX)
 
 
 cdef inline double price_above(ResidentIndex self, Ranked rank) noexcept:
     """Return an upper bound of the prices in the index of the jobs from this rank on."""
     rank.key -= ROUNDING_SECONDS
-    return price_of(self, rank)
+    return price_of(self, rank, self.now_ns)

@@ -1,12 +1,11 @@
 """Reduce the free resources of many nodes to a few vectors, so that a batch queue can rule out a job without testing each node.
 
-For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the *Pareto front* has the *points* (4, 8) and (2, 16): those that no
-other node equals or exceeds in every resource. A Pod can fit on a node only if it fits within a point.
+The main part of a summary is the *Pareto front* of the nodes, which fronts.pxd explains.
 
 Each *partition*, the nodes that a group of jobs may use, has a summary of its own. With a single summary, one idle pool of nodes
 would keep the queue from ruling out the jobs that wait for a full pool.
 
-Array suffixes: J jobs, X columns of a job's size (see summaries.pxd), N nodes, R resources, C columns of a node, F points.
+Array suffixes: J jobs, X columns of a job's size (see summaries.pxd), N nodes, R resources, C columns of a node.
 """
 
 cimport cython
@@ -14,11 +13,9 @@ from cpython.mem cimport PyMem_Free
 from libc.stdint cimport INT64_MAX
 from libc.string cimport memset
 
+from kubesim._core.batch.fronts cimport POINTS_MAX, add_point
 from kubesim._core.batch.memory cimport reallocate, zeroed
 from kubesim._core.batch.partitions cimport Partition
-
-cdef enum:
-    POINTS_MAX = 32  # further points are merged into the last, which only makes the bound looser
 
 
 @cython.final
@@ -43,7 +40,7 @@ cdef class Summaries:
     def __dealloc__(self):
         cdef Py_ssize_t partition
         for partition in range(self.count):
-            PyMem_Free(self.items[partition].points_FR)
+            PyMem_Free(self.items[partition].front.points_FR)
             PyMem_Free(self.items[partition].total_R)
             PyMem_Free(self.items[partition].usable_rows)
         PyMem_Free(self.items)
@@ -57,39 +54,40 @@ cdef class Summaries:
         cdef Py_ssize_t position
         cdef const int64_t *free_C
         clear(summary, self.resources.resource_count, nodes.row_count)
-        cdef int64_t *point = summary.points_FR + <Py_ssize_t> POINTS_MAX * summary.width  # scratch space behind the front
+        cdef int64_t *point = summary.front.points_FR + <Py_ssize_t> POINTS_MAX * summary.front.width  # scratch space behind the front
         for position in range(nodes.row_count):
             free_C = free_NC + nodes.rows[position] * self.resources.width
             if self.has_gangs:
                 add_to_total(summary, free_C)
-            if not write_point(self, free_C, point, summary.width):
+            if not write_point(self, free_C, point, summary.front.width):
                 continue
             summary.usable_rows[summary.usable_count] = nodes.rows[position]
             summary.usable_count += 1
-            if not is_within_front(summary, point):
-                add_point(summary, point)
+            if not is_within_front(&summary.front, point):
+                add_point(&summary.front, point)
         summary.version = version
         return 0
 
 
 cdef inline int clear(Summary *summary, Py_ssize_t resource_count, Py_ssize_t row_count) except -1:
     """Empty a summary, and give it the memory for this many nodes."""
+    cdef size_t point_bytes = (resource_count - 1) * sizeof(int64_t)
     if summary.total_R == NULL:
-        summary.width = resource_count - 1
-        summary.points_FR = <int64_t *> reallocate(summary.points_FR, (<Py_ssize_t> POINTS_MAX + 1) * summary.width * sizeof(int64_t))
+        summary.front.width = resource_count - 1
+        summary.front.points_FR = <int64_t *> reallocate(summary.front.points_FR, (<Py_ssize_t> POINTS_MAX + 1) * point_bytes)
         summary.total_R = <int64_t *> zeroed(resource_count * sizeof(int64_t))
     if summary.usable_capacity < row_count:
         summary.usable_rows = <int32_t *> reallocate(summary.usable_rows, row_count * sizeof(int32_t))
         summary.usable_capacity = row_count
     memset(summary.total_R, 0, resource_count * sizeof(int64_t))
-    summary.point_count = 0
+    summary.front.point_count = 0
     summary.usable_count = 0
     return 0
 
 
 cdef inline void add_to_total(Summary *summary, const int64_t *free_C) noexcept:
     cdef Py_ssize_t column
-    for column in range(summary.width + 1):
+    for column in range(summary.front.width + 1):
         summary.total_R[column] += min(max(free_C[column], 0), INT64_MAX - summary.total_R[column])  # saturates instead of overflowing
 
 
@@ -103,20 +101,3 @@ cdef inline bint write_point(Summaries self, const int64_t *free_C, int64_t *poi
             return False
         point[column] = min(free, self.largest_R[column])
     return free_C[width] > 0  # the resource "pods"
-
-
-cdef inline void add_point(Summary *summary, const int64_t *new) noexcept:
-    """Add a point to the front, and drop the points that lie within it."""
-    cdef Py_ssize_t position, column, kept_count = 0, width = summary.width
-    cdef int64_t *point
-    for position in range(summary.point_count):
-        point = summary.points_FR + position * width
-        if not is_within(point, new, width):
-            for column in range(width):
-                summary.points_FR[kept_count * width + column] = point[column]
-            kept_count += 1
-    cdef bint is_full = kept_count == POINTS_MAX
-    summary.point_count = kept_count if is_full else kept_count + 1
-    point = summary.points_FR + (summary.point_count - 1) * width
-    for column in range(width):
-        point[column] = max(new[column], point[column]) if is_full else new[column]

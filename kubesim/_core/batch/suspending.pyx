@@ -68,6 +68,8 @@ cdef class SuspendingStrategy(Strategy):
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
         """Keep the unit's job in the order for as long as it has waiting or active Pods."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
+        if self.sparse is not None:
+            self.sparse.lasting.discard(job)
         # The scheduler may bind a unit that was given up, or preempt for it, in the middle of a decision.
         if self.sparse is not None and self.jobs.state_P[unit] == GIVEN_UP and self.resources.fits_empty(unit):
             self.drop_sparse_plan()
@@ -80,7 +82,7 @@ cdef class SuspendingStrategy(Strategy):
 
     cdef int pod_leaving(self, Py_ssize_t pod) except -1:
         if self.sparse is not None:
-            self.sparse.index.discard(self.resources.row_P[pod], self.jobs.job_P[pod])
+            self.sparse.remove_pod(self.resources.row_P[pod], self.jobs.job_P[pod])
         return 0
 
     cdef int begin(self, int64_t now_ns) except -1:
@@ -127,6 +129,7 @@ cdef class SuspendingStrategy(Strategy):
         """Let ``plan`` make all later decisions itself."""
         cdef Py_ssize_t pod
         self.resources.shortcuts.dropped_indexes += 1
+        self.sparse.return_misfits()
         self.sparse = None
         for pod in self.resources.placed_pods():
             self.order.update(self.jobs.job_P[pod], is_member=True)

@@ -1,6 +1,10 @@
 """Answer the questions that backfilling asks of a ``Timeline``, without visiting every node. Only the array loop uses this.
 
 The references are the timeline's own ``earliest``, ``reserve`` and ``fits_around``, and timeline.pyx explains the terms.
+
+The *price* of room on a node is the first time at which it is free, however briefly. For example, a Pod needs 4 cores for 100 s. Node 0
+has them from t=20, but a reservation takes them from t=50 to t=300. Node 1 has them from t=70, and node 2 from t=90. The search visits
+node 0 first, for its price of 20, and finds the start t=300. Node 1 then gives t=70, so node 2 is too dear to be visited.
 """
 
 cimport cython
@@ -16,7 +20,7 @@ from kubesim._core.replay.position cimport ENDLESS
 
 @cython.final
 cdef class TimelineSearch(NodeIndex):
-    """An index in which the price of room is the first time at which it is free, however briefly."""
+    """An index of the nodes by the time at which they have room."""
 
     def __init__(self, Timeline timeline not None):
         NodeIndex.__init__(self, timeline.resources)
@@ -31,7 +35,7 @@ cdef class TimelineSearch(NodeIndex):
             self.resources.shortcuts.indexed_reservations += 1
             while (row := self.timeline.take_changed_row()) >= 0:
                 self.note_change(row)
-            self.search(request, FREE, ANY_PRICE)
+            self.search(request, price_min=FREE, price_max=ANY_PRICE)
         else:
             self.resources.shortcuts.scanned_reservations += 1
             self.request = request
@@ -80,7 +84,11 @@ cdef class TimelineSearch(NodeIndex):
         return False
 
     cdef int set_limits(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N) noexcept:
-        """As ``Timeline.fits_around`` for a unit that has room, but ``limit_N`` is not set for the verdict ANYWHERE."""
+        """As ``Timeline.fits_around`` for a unit that has room, but ``limit_N`` is not set for the verdict ANYWHERE.
+
+        Only a booked node can take fewer Pods than fit on it now. For example, 2, 1 and 3 Pods fit on three nodes, and a booking leaves
+        room for one on the last. The limits are then [2, 1, 1]. If it left room for all three, no other node would be read.
+        """
         cdef Timeline timeline = self.timeline
         cdef Py_ssize_t index, row
         cdef int64_t count, until_ns = timeline.now_ns + length_ns

@@ -15,15 +15,16 @@ from hypothesis import strategies as st
 
 import kubesim
 from kubesim import BatchQueue
-from kubesim._core.batch.node_resources import NodeResources
 from kubesim.studies.replay.batch import nodes as queue_nodes
-from tests.studies.modes import general_loop
+from tests.studies.modes import general_loop, queue_shortcuts
 
 pytestmark = pytest.mark.slow
 
 SUSPENDING = BatchQueue(suspend=True, blocking=False)
 CONSERVATIVE = BatchQueue(backfill="conservative")
-RESERVING = {"filtered_by_nodes", "indexed_reservations", "limits_from_bookings"}
+RESERVING = {"filtered_by_nodes", "indexed_reservations", "limits_from_bookings", "skipped_groups"}
+FALLING_RANKS = ("srtf", "srtf", "sjf")  # no running job falls back in these orders, so a plan keeps its misfits
+SUSPENDED = {"indexed_victims", "lasting_misfits", "revived_misfits"}
 
 
 class Theme(NamedTuple):
@@ -34,16 +35,19 @@ class Theme(NamedTuple):
     work_allowance: int = 10**9
     node_counts: tuple[int, ...] = (3, 9, 18, 35, 70)
     ticks_seconds: tuple[float, ...] = (1e-6, 1, 20)  # a scene's times are multiples of one of these
+    ranks: tuple[str, ...] = ("srtf", "srtf", "las", "las", "sjf")  # of a queue that suspends jobs
 
 
 THEMES = {
     "strict": Theme(BatchQueue(rank="sjf"), {"bounded_blocks"}),
-    "overtaking": Theme(BatchQueue(blocking=False), {"bounded_blocks", "filtered_by_nodes"}),
+    "overtaking": Theme(BatchQueue(blocking=False), {"bounded_blocks", "filtered_by_nodes", "skipped_groups"}),
     "backfill": Theme(BatchQueue(backfill=True), RESERVING),
     "conservative": Theme(CONSERVATIVE, RESERVING),
     "equal-times": Theme(CONSERVATIVE, {"indexed_reservations"}, kinds=("pods", "shares"), node_counts=(4, 8), ticks_seconds=(50,)),
     "no-index": Theme(CONSERVATIVE, {"scanned_reservations"}, kinds=("pods", "shares", "slots"), indexed_nodes_min=1000),
     "suspended-pods": Theme(SUSPENDING, {"indexed_victims", "spared_jobs", "repeated_plans"}, kinds=("pods", "shares")),
+    "misfit-pods": Theme(SUSPENDING, SUSPENDED | {"searched_gains", "unread_nodes"}, kinds=("pods", "shares"), ranks=FALLING_RANKS),
+    "misfit-gangs": Theme(SUSPENDING, SUSPENDED, kinds=("gangs",), ranks=FALLING_RANKS),
     "suspended-gangs": Theme(SUSPENDING, {"indexed_victims", "displacing_gangs"}, kinds=("gangs",)),
     "dropped-index": Theme(SUSPENDING, {"dropped_indexes"}, work_allowance=5),
 }
@@ -103,10 +107,11 @@ def draw_times(rng, count, span_seconds, ticks_seconds):
     return times
 
 
-def draw_options(rng, queue):
+def draw_options(rng, theme):
+    queue = theme.queue
     options = {}
     if queue.suspend:
-        queue = queue._replace(rank=str(rng.choice(["srtf", "srtf", "las", "las", "sjf"])), blocking=bool(rng.random() < 0.2))
+        queue = queue._replace(rank=str(rng.choice(theme.ranks)), blocking=bool(rng.random() < 0.2))
     elif rng.random() < 0.3:
         queue = queue._replace(rank=str(rng.choice(["sjf", "srtf"])))
     if rng.random() < 0.15:
@@ -131,22 +136,14 @@ def draw_scene(seed, theme):
     span_seconds = job_count / node_count * rng.uniform(25, 80)
     jobs |= draw_times(rng, job_count, span_seconds, theme.ticks_seconds)
     jobs["owner"] = rng.choice(["a", "b", "c"], job_count).tolist()
-    return Scene(jobs, draw_nodes(rng, node_count), draw_options(rng, theme.queue))
+    return Scene(jobs, draw_nodes(rng, node_count), draw_options(rng, theme))
 
 
 def play(scene, theme):
     """Return the results of a scene, and the shortcuts that it has taken."""
-    built = []
-
-    def build_resources(*arguments):
-        built.append(NodeResources(*arguments))
-        return built[-1]
-
-    limits = {"INDEXED_NODES_MIN": theme.indexed_nodes_min, "WORK_ALLOWANCE": theme.work_allowance}
-    with patch.multiple(queue_nodes, NodeResources=build_resources, **limits):
+    with queue_shortcuts(theme.indexed_nodes_min, theme.work_allowance) as counts:
         results = kubesim.replay(scene.jobs, scene.nodes, **scene.options)
-    (resources,) = built
-    return results, {name for name, count in resources.shortcuts.items() if count}
+    return results, {name for name, count in counts.items() if count}
 
 
 def plain_array_loop():

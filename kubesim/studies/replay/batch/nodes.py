@@ -24,6 +24,7 @@ from kubesim.studies.replay.player import Player
 # These affect only the speed. ``NodeResources.allow_shortcuts`` explains them.
 INDEXED_NODES_MIN = 48
 WORK_ALLOWANCE = 100
+GROUP_BITS = 7
 
 
 class QueueNodes:
@@ -80,7 +81,7 @@ class QueueNodes:
         self.node_resources = NodeResources(jobs, self.request_PR, gpu_milli_P, capacity.mask_J, Partitions(self.partition_M))
         self.node_resources.resize(capacity.size_NC, capacity.allowed_MN)
         if isinstance(player, ArrayLoop):  # the general loop takes no shortcuts, so that it can check them
-            self.node_resources.allow_shortcuts(INDEXED_NODES_MIN, WORK_ALLOWANCE)
+            self.node_resources.allow_shortcuts(INDEXED_NODES_MIN, WORK_ALLOWANCE, GROUP_BITS)
         self.timeline: Timeline | None = None
 
     def _describe_jobs(self) -> None:

@@ -1,0 +1,179 @@
+"""``LastingMisfits``: the waiting jobs that have found no room in the last plan, and the few nodes on which they may find some now.
+
+The *room* of a node for a job is what the jobs ahead of it in the queue's order leave there. A *misfit* is a job that has too little on
+every node. If no running job falls back in the order, a node's room grows only when a Pod leaves it. Such a node is a *gained row*.
+
+For example, 5,000 jobs wait, and a Pod leaves node 7. The next plan compares their requests with that node alone. The first of them has 10
+cores of room there, and asks for 12. The second asks for 9, so the plan starts it. The third asks for 6, which is within those 10 cores,
+so the room is read again, and is now 1 core. That rules out each later job with a single comparison.
+
+Within one plan, a later job never has more room than an earlier one. So the room that was last read stays an upper bound.
+
+Array suffixes: J jobs, N nodes, R resources, C columns of a node, Q misfits, G gained rows.
+"""
+
+cimport cython
+from cpython.mem cimport PyMem_Free
+from libc.stdint cimport INT64_MAX
+from libc.string cimport memcpy, memmove, memset
+
+from kubesim._core.batch.fronts cimport is_within
+from kubesim._core.batch.memory cimport reallocate, zeroed
+from kubesim._core.batch.order cimport precedes
+
+
+@cython.final
+cdef class LastingMisfits:
+    """A sorted list through which each plan moves a cursor. The caller reports each row whose room may have grown."""
+
+    def __init__(self, ResidentIndex index not None):
+        self.index = index
+        self.resources = index.resources
+        self.width = self.resources.resource_count
+        self.is_member_J = <uint8_t *> zeroed(self.resources.jobs.size_J.shape[0])
+        self.row_G = <int32_t *> zeroed(self.resources.row_count * sizeof(int32_t))
+        self.is_gained_N = <uint8_t *> zeroed(self.resources.row_count)
+        self.room_GR = <int64_t *> zeroed(self.resources.row_count * self.width * sizeof(int64_t))
+        self.most_room_R = <int64_t *> zeroed(self.width * sizeof(int64_t))
+
+    def __dealloc__(self):
+        PyMem_Free(self.rank_Q)
+        PyMem_Free(self.request_QR)
+        PyMem_Free(self.is_member_J)
+        PyMem_Free(self.row_G)
+        PyMem_Free(self.is_gained_N)
+        PyMem_Free(self.room_GR)
+        PyMem_Free(self.most_room_R)
+
+    cdef void note_gain(self, Py_ssize_t row) noexcept:
+        """Record that a node may have more room than in the last plan. It is read when a misfit is first compared with it."""
+        cdef Py_ssize_t resource
+        if self.is_gained_N[row]:
+            return
+        self.is_gained_N[row] = True
+        self.row_G[self.gained_count] = row
+        for resource in range(self.width):
+            self.room_GR[self.gained_count * self.width + resource] = INT64_MAX
+            self.most_room_R[resource] = INT64_MAX
+        self.gained_count += 1
+
+    cdef void end_plan(self) noexcept:
+        """Forget the gained rows, since each misfit has been compared with them, and put the cursor back to the front."""
+        cdef Py_ssize_t row
+        for row in self.row_G[: self.gained_count]:
+            self.is_gained_N[row] = False
+        self.gained_count = 0
+        self.cursor = 0
+
+    cdef bint advance(self, const Ranked *end) except -1:
+        """Move the cursor to the next misfit before ``end`` that may fit now, and return True. If there is none, move it to ``end``."""
+        cdef Py_ssize_t end_position = position_of(self, end)
+        while self.gained_count:
+            self.cursor = next_within_most_room(self, end_position)
+            if self.cursor == end_position:
+                break
+            if has_gained_room(self):
+                return True
+            self.cursor += 1
+        self.cursor = end_position
+        return False
+
+    cdef int insert(self, Ranked rank) except -1:
+        """Add a job just before the cursor, which must be its place in the order."""
+        cdef size_t request_bytes = self.width * sizeof(int64_t)
+        if self.count == self.capacity:
+            self.rank_Q = <Ranked *> reallocate(self.rank_Q, (2 * self.capacity + 16) * sizeof(Ranked))
+            self.request_QR = <int64_t *> reallocate(self.request_QR, (2 * self.capacity + 16) * request_bytes)
+            self.capacity = 2 * self.capacity + 16
+        move_tail(self, self.cursor, self.cursor + 1)
+        cdef Py_ssize_t pod = self.resources.jobs.first_pod_J[rank.job]
+        self.rank_Q[self.cursor] = rank
+        memcpy(self.request_QR + self.cursor * self.width, &self.resources.request_PR[pod, 0], request_bytes)
+        self.is_member_J[rank.job] = True
+        self.cursor += 1
+        return 0
+
+    cdef void remove_at(self, Py_ssize_t position) noexcept:
+        """Remove a misfit that the cursor has not passed."""
+        self.is_member_J[self.rank_Q[position].job] = False
+        move_tail(self, position + 1, position)
+
+    cdef void discard(self, Py_ssize_t job) noexcept:
+        """Between two plans, remove a job if it is a misfit."""
+        cdef Py_ssize_t position = 0
+        if self.is_member_J[job]:
+            while self.rank_Q[position].job != job:
+                position += 1
+            self.remove_at(position)
+
+
+cdef inline void move_tail(LastingMisfits self, Py_ssize_t source, Py_ssize_t target) noexcept:
+    """Move the misfits from the position ``source`` on, so that they begin at ``target``."""
+    cdef Py_ssize_t tail_count = self.count - source
+    memmove(self.rank_Q + target, self.rank_Q + source, tail_count * sizeof(Ranked))
+    memmove(self.request_QR + target * self.width, self.request_QR + source * self.width, tail_count * self.width * sizeof(int64_t))
+    self.count = target + tail_count
+
+
+cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *rank) noexcept:
+    """Return the first position from the cursor on whose misfit does not precede a rank, by binary search."""
+    cdef Py_ssize_t middle, low = self.cursor, high = self.count
+    while low < high:
+        middle = (low + high) // 2
+        if precedes(&self.rank_Q[middle], rank):
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef Py_ssize_t next_within_most_room(LastingMisfits self, Py_ssize_t end) noexcept:
+    """Return the first position from the cursor on whose request is within ``most_room_R``, or ``end``."""
+    cdef Py_ssize_t position, width = self.width
+    cdef const int64_t *most_R = self.most_room_R
+    cdef const int64_t *request_R = self.request_QR + self.cursor * width
+    cdef int64_t most_first = most_R[0]  # most misfits fail on the first resource, so that is tested without an inner loop
+    for position in range(self.cursor, end):
+        if request_R[0] <= most_first and is_within(request_R, most_R, width):
+            return position
+        request_R += width
+    return end
+
+
+cdef bint has_gained_room(LastingMisfits self) except -1:
+    """Return whether a gained row has the amounts for one Pod of the misfit at the cursor."""
+    cdef const Ranked *rank = &self.rank_Q[self.cursor]
+    cdef const int64_t *request_R = self.request_QR + self.cursor * self.width
+    cdef int64_t *room_R
+    cdef Py_ssize_t gained
+    cdef bint has_read = False
+    for gained in range(self.gained_count):
+        room_R = self.room_GR + gained * self.width
+        if is_within(request_R, room_R, self.width) and is_allowed(self, rank.job, self.row_G[gained]):
+            read_room(self, room_R, self.row_G[gained], rank)
+            has_read = True
+            if is_within(request_R, room_R, self.width):
+                return True
+    if has_read:
+        update_most_room(self)
+    return False
+
+
+cdef inline bint is_allowed(LastingMisfits self, Py_ssize_t job, Py_ssize_t row) noexcept:
+    return self.resources.allowed_MN[self.resources.mask_J[job], row]
+
+
+cdef inline int read_room(LastingMisfits self, int64_t *room_R, Py_ssize_t row, const Ranked *rank) except -1:
+    cdef const int64_t *room_C = self.index.room_for(row, rank)
+    cdef Py_ssize_t resource
+    for resource in range(self.width):
+        room_R[resource] = max(room_C[resource], 0)  # an overdrawn resource does not matter to a Pod that requests none of it
+    return 0
+
+
+cdef void update_most_room(LastingMisfits self) noexcept:
+    cdef Py_ssize_t gained, resource
+    memset(self.most_room_R, 0, self.width * sizeof(int64_t))
+    for gained in range(self.gained_count):
+        for resource in range(self.width):
+            self.most_room_R[resource] = max(self.most_room_R[resource], self.room_GR[gained * self.width + resource])
