@@ -27,9 +27,8 @@ import click
 
 from bench.growth.loads import CHEAP_FEATURES, EVENTS, FEATURES, QUEUE, SHAPES, Load, draws, events_of
 from bench.growth.mixes import MIX_WORDS, judge_mixes
-from bench.growth.nodes import judge_queues
+from bench.growth.nodes import NODES_WORDS, judge_queues
 from bench.growth.queue import QueueLoad
-from kubesim.studies.replay.batch.options import QUEUES
 
 DOUBLING_PODS_MIN = 10_000
 CHANCE_LINES_PER_POD = 6  # a line that runs less often may seem quadratic by chance
@@ -37,8 +36,8 @@ CHANCE_MICROSECONDS = 60_000
 CPU_SECONDS_MAX = 300  # for one size of a draw
 CONFIRMATION_FACTORS = (2, 4)
 # These stand in place of a shape, and time replays. Each has the function that judges them, and the words that may follow.
-REPLAYS = {"mixes": (judge_mixes, MIX_WORDS), "nodes": (judge_queues, list(QUEUES))}
-WORDS = {"Shapes": [*SHAPES, *REPLAYS], "Features": FEATURES, "Events": EVENTS, "After mixes": MIX_WORDS}
+REPLAYS = {"mixes": (judge_mixes, MIX_WORDS), "nodes": (judge_queues, NODES_WORDS)}
+WORDS = {"Shapes": [*SHAPES, *REPLAYS], "Features": FEATURES, "Events": EVENTS, "After mixes": MIX_WORDS, "After nodes": NODES_WORDS}
 # The functions whose growth ends at a larger size. README.md says where.
 BOUNDED = {
     "FamilyEndpoints._apply_difference", "_drop_deprecated_topology", "with_defaults", "with_item_defaults", "without_key", "map_items",
@@ -242,7 +241,7 @@ def main(words: tuple[str, ...], seed: int, draw_count: int, pods: int | None, i
 
     The shape "mixes" times long queues of mixed jobs, and --pods then counts jobs: python -m bench growth mixes two_families array
 
-    The shape "nodes" times the batch queues on 400 and 4,000 nodes: python -m bench growth nodes srtf
+    The shape "nodes" times the batch queues on 400 and 4,000 nodes: python -m bench growth nodes long srtf
     """
     if words and words[0] in REPLAYS:
         outcomes = Counter(_report_replays(words[0], words[1:], seed, pods))

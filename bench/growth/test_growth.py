@@ -65,10 +65,17 @@ def test_a_mix_runs_in_the_loop_that_is_named(loop):
 
 def test_a_batch_queue_fails_at_the_size_at_which_it_costs_over_five_times_the_default(monkeypatch):
     monkeypatch.setattr(nodes, "seconds_per_attempt", lambda trace, node_count, queue: node_count if queue == "srtf" else 1)
-    verdicts = {text.partition(":")[0]: has_passed for has_passed, text in nodes.judge_queues(["fifo", "srtf"], 300, seed=1)}
+    verdicts = {text.partition(",")[0]: has_passed for has_passed, text in nodes.judge_queues(["short", "fifo", "srtf"], 300, seed=1)}
     assert verdicts == {"fifo on 2 nodes": True, "srtf on 2 nodes": True, "fifo on 20 nodes": True, "srtf on 20 nodes": False}
+
+
+@pytest.mark.parametrize(("queue", "factor", "has_passed"), [("srtf", 4, True), ("srtf", 4.5, False), ("conservative", 50, True)])
+def test_a_long_queue_may_cost_four_times_the_default(monkeypatch, queue, factor, has_passed):
+    monkeypatch.setattr(nodes, "seconds_per_attempt", lambda trace, node_count, name: factor if name == queue else 1)
+    assert [verdict for verdict, _ in nodes.judge_queues(["long", queue], 300, seed=1)] == [has_passed] * 2
 
 
 @pytest.mark.slow
 def test_each_batch_queue_is_timed_at_two_sizes():
-    assert [text.split()[0] for _, text in nodes.judge_queues([], 300, seed=1)] == [*nodes.QUEUES] * 2
+    with_long_queue = ["fifo", "backfill", "sjf", "srtf"]
+    assert [text.split()[0] for _, text in nodes.judge_queues([], 300, seed=1)] == [*nodes.QUEUES] * 2 + with_long_queue * 2
