@@ -17,6 +17,7 @@ import pytest
 
 from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads import ProcessError, Processes
+from kubesim.hosting.threads.current import outside_process
 from kubesim.hosting.threads.patches import locks, patched
 from kubesim.kernel import SECOND, Kernel
 
@@ -199,19 +200,41 @@ def test_a_thread_on_the_real_clock_may_release_a_lock_from_outside(processes, h
         assert processes.spawn(wait).join() == (True, 0)
 
 
-def test_a_thread_of_the_process_may_release_its_lock_beside_a_thread_on_the_real_clock(processes):
+@pytest.mark.parametrize("maker", ["the process", "an earlier process"])
+@pytest.mark.parametrize("holder", ["the process", "an ended thread on the real clock"])
+def test_a_thread_of_the_process_may_release_its_lock_beside_a_thread_on_the_real_clock(processes, maker, holder):
     def wait():
-        lock = threading.Lock()
-        lock.acquire()
+        lock = earlier_lock or threading.Lock()
+        if holder == "the process":
+            lock.acquire()
+        else:
+            with outside_process(), in_real_thread(lock.acquire):
+                pass
         threading.Timer(5, lock.release).start()
         return lock.acquire(), monotonic()
 
+    earlier_lock = processes.spawn(threading.Lock).join() if maker == "an earlier process" else None
     is_done = threading.Event()
     with in_real_thread(is_done.wait):
         try:
             assert processes.spawn(wait).join() == (True, 5)
         finally:
             is_done.set()
+
+
+def test_a_new_lock_is_free_at_the_address_of_one_that_was_dropped_while_held(processes):
+    def drop_held_locks():
+        held = [threading.RLock() for _ in range(100)]
+        addresses.update(id(each) for each in held if each.acquire())
+        held.clear()
+        sleep(10)
+
+    addresses = set()
+    processes.spawn(drop_held_locks)
+    run_for(processes, 1)
+    new_locks = [threading.RLock() for _ in range(1000)]
+    assert not addresses.isdisjoint(map(id, new_locks))
+    assert all(each.acquire() for each in new_locks)
 
 
 @each_lock_type

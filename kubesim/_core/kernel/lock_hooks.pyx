@@ -8,6 +8,7 @@ the ident of any other. A thread may still be inside a hook after ``uninstall``,
 """
 
 import _thread
+import weakref
 
 cimport cython
 from cpython.object cimport PyObject, PyTypeObject
@@ -46,7 +47,9 @@ cdef dict wakers = {}
 # These are keyed by a lock's address, since a ``Condition`` drops the lock of each wait while it is held.
 cdef dict lock_holders = {}
 cdef dict rlock_holders = {}
-cdef set hosted_locks = set()  # the ``Lock`` objects that were made by hosted threads
+# Weak references to each ``Lock`` that a hosted thread has made. They outlast ``uninstall``, since a later program may use the lock.
+cdef set hosted_locks = set()
+cdef list new_hosted_locks = []  # those without a reference yet: a lock's constructor resets its weak references after the allocation
 
 
 @cython.final
@@ -188,14 +191,20 @@ cdef object on_restore_with_tuple(object lock, PyObject* arguments):
     return restore(lock, state)
 
 
+cdef int note_new_hosted_locks() except -1:
+    while new_hosted_locks:
+        lock = new_hosted_locks.pop()
+        hosted_locks.add(weakref.ref(lock, hosted_locks.discard))
+    return 0
+
+
 cdef object on_allocate(PyTypeObject* lock_type, Py_ssize_t count):
+    note_new_hosted_locks()
     is_hosted = calling_thread() is not None
     lock = (<Allocator>original_allocator)(lock_type, count)
     lock_holders.pop(address_of(lock), None)
     if is_hosted:
-        hosted_locks.add(address_of(lock))
-    else:
-        hosted_locks.discard(address_of(lock))
+        new_hosted_locks.append(lock)
     return lock
 
 
@@ -290,7 +299,7 @@ def uninstall():
     threads = None
     lock_holders.clear()
     rlock_holders.clear()
-    hosted_locks.clear()
+    note_new_hosted_locks()
 
 
 def holder_of(lock):
@@ -304,8 +313,9 @@ def is_taken(lock):
 
 
 def is_made_by_hosted_thread(lock):
-    """Whether a hosted thread has made this ``Lock`` since ``install``."""
-    return type(lock) is Lock and address_of(lock) in hosted_locks
+    """Whether a hosted thread has made this ``Lock``."""
+    note_new_hosted_locks()
+    return weakref.ref(lock) in hosted_locks
 
 
 def acquire_in_real_time(lock, seconds):

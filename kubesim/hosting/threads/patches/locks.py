@@ -4,8 +4,8 @@
 | --- | --- |
 | Another thread of the simulation's processes | Virtual time |
 | A thread on the real clock | Real time, so the virtual clock never outruns that thread |
-| The thread that runs the simulation | Virtual time, unless a thread on the real clock may release it instead |
-| The waiter itself, or a thread that has ended | See ``_awaits_signal_in_virtual_time`` |
+| The thread that runs the simulation, or an ended one outside | Virtual time, unless a thread on the real clock may release it instead |
+| The waiter itself, or a process's thread that has ended | See ``_awaits_signal_in_virtual_time`` |
 
 ``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a ``Lock`` that ``Condition.wait`` makes and acquires twice.
 """
@@ -47,6 +47,9 @@ def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -
         return NotImplemented
     thread = current.thread
     if thread is None:
+        # The holder may be that of an earlier ``RLock`` at the same address, which was dropped while it was held.
+        if lock_hooks.acquire_in_real_time(lock, 0):
+            return True
         _let_holder_finish(lock, has_timeout=timeout > 0)
         return NotImplemented
     # A finalizer may run in a thread that has just yielded, and a forked child has no scheduler to yield to.
@@ -134,10 +137,17 @@ def _needs_virtual_time(lock: Any, waiter: ProcessThread) -> bool:
     if holder is None:  # it was acquired before the first process started, or a thread on the real clock is just acquiring it
         return lock_hooks.is_taken(lock) and not _has_free_threads(runtime)
     if isinstance(holder, int):
-        if holder != runtime.driver_ident:
+        if holder != runtime.driver_ident and not _has_ended_with_lock(holder, lock, waiter):
             return False
         return _is_reentrant(lock) or lock_hooks.is_made_by_hosted_thread(lock) or not _has_free_threads(runtime)
     return _awaits_signal_in_virtual_time(lock, waiter)
+
+
+def _has_ended_with_lock(ident: int, lock: Any, waiter: ProcessThread) -> bool:
+    """Whether the thread on the real clock with this ident has ended without releasing the lock. A process's thread may reuse the ident."""
+    heirs = {each.thread.ident for each in _hosted_threads() if each is waiter or not each.is_running}
+    has_ended = ident in heirs or ident not in sys._current_frames()
+    return has_ended and lock_hooks.holder_of(lock) == ident  # read last, since the thread may have just released the lock and ended
 
 
 def _awaits_signal_in_virtual_time(lock: Any, waiter: ProcessThread) -> bool:
