@@ -4,8 +4,8 @@ The program has its own connection through the load balancer, and so talks to on
 
 - Each HTTP request begins with a round trip to that apiserver. So even discovery and a 403 take time, and fail during a partition.
 - Gets, lists and writes are then sent to that apiserver once. If the connection is lost, a write may still have been committed.
-- Watches, routes and roles come from the front server's replica, which advances only to revisions that the apiserver has reported over
-  the connection. The end of the connection breaks the watches.
+- Watches, URL routes and RBAC roles are served from a local replica of the store. It advances only to revisions that the apiserver has
+  reported over the connection, so the program sees no change while it is cut off. The loss of the connection breaks the watches.
 """
 
 import asyncio
@@ -74,13 +74,14 @@ class ProgramFront(FrontServer):
     # -- the replica
 
     def catch_up(self) -> None:
-        """Keep the changes that etcd has committed, since it may compact them before a partition ends."""
+        """Buffer etcd's new changes until the apiserver reports them, since etcd may compact them before a partition ends."""
         committed = self._plane.store
         last_revision = self._unreported[-1].mod_revision if self._unreported else self.store.revision
         if committed.revision > last_revision:
             self._unreported.extend(committed.changes(last_revision))
 
     def _advance_to(self, revision: int) -> None:
+        """Apply the buffered changes up to ``revision`` to the replica."""
         self.catch_up()
         changes = []
         while self._unreported and self._unreported[0].mod_revision <= revision:
@@ -93,11 +94,11 @@ class ProgramFront(FrontServer):
             self.store.replicate(changes)
 
     def on_list(self, items: object, revision: int) -> None:
-        """Take the first revision that an apiserver reports."""
+        """Advance to the first revision that the apiserver reports on a new connection."""
         self.on_events([revision])
 
     def on_events(self, revisions: Any) -> None:
-        """Take the revisions that the apiserver has reached. Without a quorum there are none."""
+        """Advance to the apiserver's latest revision. Such a report needs a quorum, so it also ends an outage."""
         if not self._is_closed:
             self._advance_to(revisions[-1])
             self._end_outage()
@@ -118,7 +119,7 @@ class ProgramFront(FrontServer):
         return await response
 
     def call(self, request: Request) -> Any:
-        """Raise Suspended, so that the request goes to the apiserver. Only a list of a past revision, as for a fault, is served here."""
+        """Raise Suspended, which forwards the request to the apiserver. The replica serves only exact lists, such as stale reads."""
         version = str(request.options.get("resourceVersion"))
         is_exact = request.verb == "list" and request.options.get("resourceVersionMatch") == "Exact"
         if is_exact and version.isdecimal() and int(version) <= self.store.revision:
@@ -131,11 +132,13 @@ class ProgramFront(FrontServer):
         return obj
 
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
-        """Send a request of this server itself. Its controllers' writes are dropped, since each host's apiserver makes them."""
+        """Forward a request of this server itself. Drop those of its built-in controllers, which the hosts' apiservers run too."""
         if request.user != APISERVER_USER and not self._is_closed:
             super().submit(request, done)
 
     def _send(self, request: Request, done: Done) -> None:
+        """Send a request to the apiserver, and note whether its outcome begins or ends an outage."""
+
         def on_response(outcome: Any) -> None:
             self.open_count -= 1
             if self._is_closed:
@@ -152,7 +155,7 @@ class ProgramFront(FrontServer):
         super().submit(request, on_response)
 
     def serve_webhooks(self, serves: Callable[[OutboundRequest], bool]) -> None:
-        """Say which calls of the apiservers go to the program, so that a partition stops them."""
+        """Register which webhook calls the program serves, so that they fail while a partition separates it from the apiserver."""
         self._plane.webhook_servers[self.address] = serves
 
     # -- outages
@@ -229,7 +232,7 @@ class FrontApp(App):
 
 
 def _reads_current_state(call: Call) -> bool:
-    """Whether a request that the replica serves is a read, which as any other has to wait for etcd."""
+    """Whether a watch, log or exec begins by reading the current state. That needs a quorum, although the replica serves it."""
     if call.target.verb == "watch":
         return call.query.get("resourceVersion", "") in ("", "0") or "sendInitialEvents" in call.query
     return call.target.subresource in SUBRESOURCES

@@ -1,6 +1,6 @@
-"""Tells whether a thread that waits in real time waits for the sender of an open request, such as a subprocess that runs kubectl.
+"""Tells whether a blocked thread waits for the sender of an open API request, such as a subprocess that runs kubectl.
 
-That request may need virtual time, so the clock must then go on. For any other subprocess or server, the clock waits.
+The response may need virtual time, so the virtual clock must then go on. For any other subprocess or server, the clock waits.
 """
 
 import os
@@ -11,9 +11,9 @@ from kubesim.hosting.threads.thread import ProcessThread
 
 
 def awaits_sender(thread: ProcessThread, client_ports: Collection[int]) -> bool:
-    """Whether ``thread`` may be waiting for the process or the thread that has one of these ports.
+    """Whether ``thread`` may be waiting for the process or the thread that has sent a request from one of ``client_ports``.
 
-    A sender counts if it cannot be found among this interpreter's subprocesses, as on a system without /proc.
+    If a port's owner cannot be found, as on a system without /proc, any subprocess that the thread waits for may be the sender.
     """
     if not client_ports:
         return False
@@ -23,14 +23,17 @@ def awaits_sender(thread: ProcessThread, client_ports: Collection[int]) -> bool:
     server_port = wait.port if wait else 0
     owners = procfs.port_owners({server_port, *client_ports}, procfs.descendants(os.getpid()))
     senders = {owners.get(port) for port in client_ports}
-    if server_port:  # a subprocess may be a proxy, but a mock in this interpreter is none
+    if server_port:
+        # The thread waits for a server. One in a subprocess may be a proxy that has forwarded the request; one in this process is a mock.
         return owners.get(server_port) in senders - {None, os.getpid()}
     if wait is not None and wait.pids is not None:
         return bool(wait.pids) and (None in senders or not senders.isdisjoint(_awaited_pids(thread)))
+    # It is unknown what the thread waits for, so it may be any sender that no thread is known to wait for.
     awaited_by_others = {pid for other in thread.runtime.threads for pid in _awaited_pids(other)}
     return bool(senders - awaited_by_others)
 
 
 def _awaited_pids(thread: ProcessThread) -> list[int]:
+    """Return the subprocesses that a thread is known to wait for, with their descendants."""
     wait = thread.real_wait
     return [pid for child in (wait and wait.pids) or () for pid in procfs.descendants(child)]

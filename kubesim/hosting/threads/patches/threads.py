@@ -16,13 +16,14 @@ from kubesim.hosting.threads.thread import FOR_WORKER, ProcessThread, runs_socke
 
 
 def _adopts_threads() -> bool:
+    """Whether the caller belongs to a process that schedules its new threads in virtual time, as a spawned function does."""
     return current.thread is not None and current.thread.runtime.adopts_threads
 
 
 class _SimpleQueueFactory(type):
     """Gives processes the pure Python ``SimpleQueue``, which waits through ``Condition``.
 
-    The C implementation, on which the idle workers of a thread pool block, does not wait on a ``Lock``.
+    The idle workers of a thread pool block on a ``SimpleQueue``. The C implementation would wait where the lock hooks cannot see it.
     """
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
@@ -49,21 +50,22 @@ def _start_thread(thread: ProcessThread, original: Function, new_thread: threadi
     """Replace ``Thread.start``. If possible, the runtime adopts the new thread, which means that it schedules it in virtual time."""
     thread.check_alive()
     runtime = thread.runtime
-    thread_pools.renew()  # the process may have imported the thread's library in this turn
-    is_shared = thread_pools.serves_whole_interpreter(new_thread)
+    thread_pools.renew()  # the process may have just imported a library that needs a patch, such as kr8s
+    serves_whole_interpreter = thread_pools.serves_whole_interpreter(new_thread)
     if new_thread.ident is not None:  # it was started before, so the original method raises an error
         original(new_thread)
-    elif runtime.adopts_threads and not runs_socketserver(new_thread) and not is_shared:
+    elif runtime.adopts_threads and not runs_socketserver(new_thread) and not serves_whole_interpreter:
         runtime.adopt(new_thread, original)
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
         vars(new_thread)["run"] = partial(_run_until_killed, runtime, new_thread.run)
-        if not is_shared:
+        if not serves_whole_interpreter:
             runtime.add_unmanaged_thread(new_thread)
         with outside_process():
             original(new_thread)
 
 
 def _run_until_killed(runtime: Any, run: Function) -> None:
+    """Run a process's thread on the real clock. Report its failed assertions, and ignore its errors once the process has ended."""
     current.owner = runtime
     with suppress(Killed):
         try:
