@@ -15,7 +15,8 @@ class PluginWork:
     """What a custom plugin has cost. Pods with equal signatures share its results, so the fewer signatures, the fewer nodes.
 
     Attributes:
-        filtered_nodes: The mean number of nodes for which its filter was computed, per attempt of a profile that has the plugin.
+        filtered_nodes: The mean number of nodes for which its filter was computed, per attempt of a profile that has the plugin. That
+            includes explanations, and the checks of cached results.
         scored_nodes: The same for its score.
         signature_fields: The fields of the Pod that its signature consists of, such as ``"metadata.labels.team"``. ``"*"`` is the
             whole Pod. None if the plugin defines ``signature`` itself, or shares no results.
