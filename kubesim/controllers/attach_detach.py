@@ -12,6 +12,7 @@ Upstream: pkg/controller/volume/attachdetach (attach_detach_controller.go, recon
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
 from kubesim.api.conditions import is_true
 from kubesim.api.csi import ATTACHMENTS, CsiVolume, attachment_name, csi_volume, needs_attachment, unique_name
@@ -20,6 +21,7 @@ from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.api.storage_driver import DRIVERS
 from kubesim.apiserver.requests import Request, create, delete, patch
 from kubesim.client.informer import only_while_any, reads_fields, requires_spec_field
+from kubesim.controllers.confirm import if_gone
 from kubesim.controllers.contract import (
     DONE,
     Action,
@@ -130,6 +132,15 @@ def volume_of_attachment(attachment: Object) -> tuple[str, ...]:
     return (name,) if name else ()
 
 
+@dataclass(slots=True)
+class _Attaching:
+    """An attachment of a single-node volume that was requested, and that the cache does not show yet."""
+
+    name: str
+    node: str
+    is_answered: bool = False
+
+
 class AttachDetachController(ControllerBase):
     """Reconciles Pods (attach), VolumeAttachments (detach, events) and nodes (status)."""
 
@@ -151,7 +162,7 @@ class AttachDetachController(ControllerBase):
 
     def __init__(self) -> None:
         self._unused_since: dict[str, int] = {}  # attachment name -> when it began to wait for the unmount
-        self._attaching: dict[str, str] = {}  # single-node PV -> the node of an attachment that the cache does not show yet
+        self._attaching: dict[str, _Attaching] = {}  # by PV
         self.watches = {ATTACHMENTS: self._on_attachment, **self.watches}
 
     @reads_fields("status")
@@ -161,9 +172,23 @@ class AttachDetachController(ControllerBase):
         return attachment_to_keys(view, old, new)
 
     def _on_attach_response(self, request: Request, outcome: Object | ApiError) -> Sequence[Action]:
-        for volume in volume_of_attachment(request.obj) if isinstance(outcome, ApiError) else ():
-            self._attaching.pop(volume, None)
+        for volume in volume_of_attachment(request.obj):
+            if attaching := self._attaching.get(volume):
+                attaching.is_answered = True
         return ()
+
+    def _await_other_node(self, volume_name: str, other: _Attaching) -> Action:
+        """Retry later. An error such as a timeout may leave the other attachment stored, so only the apiserver can tell that it is not.
+
+        Upstream likewise marks a volume as *uncertain* after any error, which keeps it from other nodes.
+        """
+
+        def forget() -> Sequence[Action]:
+            if self._attaching.get(volume_name) is other:
+                del self._attaching[volume_name]
+            return [Requeue()]
+
+        return if_gone(ATTACHMENTS, other.name, None, then=forget) if other.is_answered else Requeue()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Dispatch on the key's prefix: detach, update a node's status, record attach Events, or attach a Pod's volumes."""
@@ -176,6 +201,9 @@ class AttachDetachController(ControllerBase):
         pod = view.get("pods", key.removeprefix(POD_PREFIX))
         if pod is None or not node_needing_volumes(pod):
             return DONE
+        return self._attach(pod, view)
+
+    def _attach(self, pod: Object, view: View) -> Result:
         requests: list[Request] = []
         actions: list[Action] = []
         for source, volume in volumes_of(pod, view):
@@ -188,9 +216,11 @@ class AttachDetachController(ControllerBase):
             if is_exclusive and (error_message := _multi_attach_error(volume_name, pod, view)):
                 text = f'Multi-Attach error for volume "{volume_name}" {error_message}'
                 actions.append(RecordEvent(pod, "Warning", "FailedAttachVolume", text))
-            elif is_exclusive and self._attaching.setdefault(volume_name, node) != node:
-                actions.append(Requeue())
+            elif (other := self._attaching.get(volume_name)) and other.node != node:
+                actions.append(self._await_other_node(volume_name, other))
             else:
+                if is_exclusive:
+                    self._attaching[volume_name] = _Attaching(name, node)
                 requests.append(create(ATTACHMENTS, "", new_attachment(name, volume, source, node)))
         if requests:
             actions.append(RequestBatch(requests, expected=("AlreadyExists",), slow_start=False, on_response=self._on_attach_response))
