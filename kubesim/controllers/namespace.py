@@ -17,7 +17,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.meta import finalizers_of, is_terminating, phase_of
-from kubesim.apiserver.requests import Request, list_, update, update_status
+from kubesim.apiserver.requests import Request, get, list_, update, update_status
 from kubesim.controllers.contract import DONE, Action, Attempt, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery, ServedKind
 from kubesim.controllers.owned_pods import TERMINAL_PHASES
@@ -106,8 +106,12 @@ class _DeletionPass:
         self.estimate_seconds = 0
 
     def start(self) -> Action:
-        """Delete the Pods."""
-        return self.delete_and_list([PODS], then=self.after_pods)
+        """Read the namespace from the apiserver, since the cache may still have one that a new namesake has replaced."""
+        return RequestBatch([get("namespaces", "", self.name)], on_success=self.delete_pods, expected=NOT_FOUND)
+
+    def delete_pods(self, live_namespace: Object) -> Sequence[Action]:
+        """Delete the Pods, if the namespace is still being deleted."""
+        return [self.delete_and_list([PODS], then=self.after_pods)] if is_terminating(live_namespace) else ()
 
     def delete_and_list(self, resources: Sequence[str], then: Callable[[], Sequence[Action]]) -> Action:
         """Delete all objects of these resources, list what remains of each unless its deletion failed, and go on with ``then``."""
