@@ -116,9 +116,13 @@ class WriteChecks(WriteObserver):
         reads = {*self._state.reads, (write.resource, meta.key_of(write.new)), (resource, key)}
         return all(self._has_seen(*each) for each in reads)
 
+    def _is_excused_by_lag(self, check: Check, write: Write) -> bool:
+        """Any check may be, here. kubesim's own tests narrow this."""
+        return not self._had_current_caches(write)
+
     def _is_to_blame(self, check: Check, write: Write) -> bool:
         state = self._state
-        if not self._had_current_caches(write):
+        if self._is_excused_by_lag(check, write):
             return False
         namespace = self._tables["namespaces"].get(meta.namespace_of(write.new))
         if write.action == "status" and namespace is not None and meta.is_terminating(namespace):

@@ -18,6 +18,7 @@ from kubesim.testing.invariants.state import CLAIMS, CRON_JOBS, STATEFUL_SETS, S
 from kubesim.testing.invariants.terms import describe, has
 from tests.property.controllers.kubelet_checks import unfinished_work, writes_pods_truthfully
 from tests.property.controllers.live_reads import LIVE_READ_CHECKS
+from tests.property.controllers.stale_caches import UNSEEN_CHANGES, name_of
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint, zone_of
 
 NODE_CONTROLLER = "node-lifecycle-controller"
@@ -64,6 +65,9 @@ class StrictChecks(WriteChecks):
         with suppress(Unknown):  # an owner of a kind that the state does not follow
             problem = next(check(self._state, write), None)
             assert problem is None, rule(f"{request.user} {VERBS[write.action]} {describe(write.new)}, which {problem}")
+
+    def _is_excused_by_lag(self, check, write):
+        return name_of(check) in UNSEEN_CHANGES and super()._is_excused_by_lag(check, write)
 
     def _is_own(self, write, reconcile):
         """Before 1.36, a controller need not read its own writes. But its expectations make it wait for the Pods that it has created."""

@@ -1,0 +1,89 @@
+"""Some writes must be right however late a controller's cache is. ``StrictMachine`` checks each write of these histories."""
+
+import pytest
+
+from kubesim.testing import builders
+from kubesim.testing.generate.specs import manifest
+from kubesim.testing.invariants.contract import AT_WRITES
+from kubesim.testing.invariants.state import ATTACHMENTS
+from tests.property.controllers.lifecycle import expose_to_api_faults
+from tests.property.controllers.stale_caches import UNSEEN_CHANGES, name_of
+from tests.property.controllers.strict import StrictMachine
+from tests.property.controllers.test_planted_bugs import plant
+
+pytestmark = pytest.mark.slow
+CLAIM = manifest("v1", "PersistentVolumeClaim", {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}, "data")
+
+
+@pytest.fixture
+def cluster():
+    with StrictMachine().cluster as cluster:
+        expose_to_api_faults(cluster)
+        yield cluster
+
+
+def delay_events(cluster, resource, after=0):
+    cluster.inject("delay-event", resource=resource, after=after, delay="1m", duration="20s")
+    cluster.run_for(0)
+
+
+def start_user(cluster, name, node):
+    cluster.apply(builders.pod(name, nodeName=node, volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]))
+    cluster.run_for("100ms")
+
+
+def bind_claim(cluster):
+    cluster.apply(CLAIM)
+    cluster.patch("PersistentVolumeClaim", "data", {"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "node-1"}}})
+    assert cluster.run_for("1m").get("PersistentVolumeClaim", "data")["status"]["phase"] == "Bound"
+
+
+def attached_nodes(cluster):
+    return [each["spec"]["nodeName"] for each in cluster.run_for("5m").list("VolumeAttachment")]
+
+
+def test_each_listed_check_exists():
+    assert UNSEEN_CHANGES.keys() <= {name_of(check) for checks in AT_WRITES.values() for check in checks}
+
+
+@pytest.mark.parametrize("error", ["AlreadyExists", "a lost response"])
+def test_a_volume_stays_on_one_node_after_an_error_that_leaves_its_attachment(cluster, error):
+    bind_claim(cluster)
+    delay_events(cluster, ATTACHMENTS)
+    if error == "AlreadyExists":
+        start_user(cluster, "neighbour", "node-1")
+    else:
+        cluster.inject("lost-answer", resource=ATTACHMENTS, times=1)
+    start_user(cluster, "first", "node-1")
+    start_user(cluster, "second", "node-2")
+    assert attached_nodes(cluster) == ["node-1"]
+
+
+def test_another_node_gets_a_volume_whose_attachment_was_never_stored(cluster):
+    bind_claim(cluster)
+    cluster.inject("lost-request", resource=ATTACHMENTS, verbs=["create"], duration="10s")
+    start_user(cluster, "first", "node-1")
+    cluster.delete("Pod", "first", gracePeriodSeconds=0)
+    start_user(cluster, "second", "node-2")
+    assert attached_nodes(cluster) == ["node-2"]
+
+
+def test_a_lagging_cache_does_not_excuse_a_volume_on_two_nodes(cluster, monkeypatch):
+    plant(monkeypatch, "attach_detach:_is_single_node", "volume is not None", "False")
+    bind_claim(cluster)
+    delay_events(cluster, ATTACHMENTS)
+    start_user(cluster, "first", "node-1")
+    delay_events(cluster, "persistentvolumes")
+    cluster.patch("PersistentVolume", cluster.list("PersistentVolume")[0]["metadata"]["name"], {"metadata": {"labels": {"seen": "no"}}})
+    with pytest.raises(AssertionError, match="is attached to node-1"):
+        start_user(cluster, "second", "node-2")
+
+
+def test_a_new_namespace_keeps_its_objects_while_the_cache_has_its_deleted_namesake(cluster):
+    cluster.apply(builders.namespace("team"))
+    cluster.run_for("1s").delete("Namespace", "team")
+    delay_events(cluster.run_for("1s"), "namespaces", after=1)  # the controller sees its last conditions, but not the removal
+    assert "team" not in [each["metadata"]["name"] for each in cluster.run_for("6s").list("Namespace")]
+
+    cluster.apply(builders.namespace("team"), manifest("v1", "Secret", None, "new", metadata={"namespace": "team"}))
+    assert cluster.run_for("5m").list("Secret", "team")
