@@ -19,7 +19,6 @@ time, and checks each write. At the end of an example, ``teardown`` heals the fa
 ``ClusterMachine`` is the public base class, and ``StrictMachine`` adds checks of the built-in controllers.
 """
 
-from contextlib import suppress
 from functools import partial
 from random import Random
 
@@ -28,7 +27,6 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
-from kubesim import ManifestError
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.faults.registry import all_kinds
 from kubesim.selftest.lab import job, workload
@@ -112,9 +110,7 @@ class Workloads(ClusterMachine):
 
     @rule(obj=strategies.workloads(constraints=True) | strategies.pods(constraints=True))
     def apply(self, obj):
-        obj["spec"].pop("updateStrategy", None)  # with a surge, a DaemonSet takes days to recover from a node's pressure
-        with suppress(ManifestError):  # an edit of an immutable field
-            self.cluster.apply(obj)
+        self.cluster.apply(obj)
 
 
 # pytest collects the machines under these names.

@@ -214,9 +214,7 @@ def _quota() -> Theme:
     return Theme([specs.QUOTA, DEPLOYMENT], changes)
 
 
-def _namespace() -> Theme:
-    # No backoffLimitPerIndex: as upstream, such a Job keeps a failed Pod until it is replaced, and so blocks the namespace for ever.
-    job = manifest("batch/v1", "Job", {**specs.JOB_SPEC, MERGED: {}})
+def _namespace(job: Object) -> Theme:
     add = ("add", OneOf(SECRET, DEPLOYMENT, specs.CLAIM, job, pod()))
     hold = OneOf(("hold", OneOf("Secret", "Pod"), ANY), ("release",))
     defaults = OneOf(_remove("ServiceAccount", "ConfigMap"), ("patch", "ConfigMap", ANY, {"data": None}))
@@ -240,5 +238,6 @@ THEMES = {
     "Pod": _tolerations(),
     "Secret": _garbage(),
     "ResourceQuota": _quota(),
-    "Namespace": _namespace(),
+    # A Job with backoffLimitPerIndex can keep its namespace for ever, as upstream, which a user's test need not expect.
+    "Namespace": _namespace(manifest("batch/v1", "Job", {**specs.JOB_SPEC, MERGED: {}})),
 }

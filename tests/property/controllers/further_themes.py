@@ -9,7 +9,20 @@ from kubesim.testing.generate.choices import MERGED, OneOf, maybe, rarely
 from kubesim.testing.generate.objects import HOSTNAME, ZONE
 from kubesim.testing.generate.specs import FLAG, manifest, pod
 from kubesim.testing.generate.steps import NAMESPACE
-from kubesim.testing.generate.themes import ANY, DEPLOYMENT, NODE_EDIT, NODE_LOSS, POD_LOSS, THEMES, TROUBLE, Theme, _edit, _remove, _then
+from kubesim.testing.generate.themes import (
+    ANY,
+    DEPLOYMENT,
+    NODE_EDIT,
+    NODE_LOSS,
+    POD_LOSS,
+    THEMES,
+    TROUBLE,
+    Theme,
+    _edit,
+    _namespace,
+    _remove,
+    _then,
+)
 from tests.property.controllers.races import races
 from tests.property.scheduler.waiting_scenes import DRIVER, ONE_GPU
 
@@ -152,5 +165,11 @@ def nodes():
     return THEMES["Node"]._replace(objects=[*THEMES["Node"].objects, quota])
 
 
-ALL_THEMES = THEMES | {"Node": nodes(), "CSIDriver": drivers(), "ResourceClaim": devices(), "ClusterRole": access()}
+ALL_THEMES = THEMES | {
+    "Namespace": _namespace(specs.JOB),
+    "Node": nodes(),
+    "CSIDriver": drivers(),
+    "ResourceClaim": devices(),
+    "ClusterRole": access(),
+}
 EXTENDED_THEMES = {name: extended(name, theme) for name, theme in ALL_THEMES.items()}
