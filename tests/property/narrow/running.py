@@ -3,20 +3,14 @@
 A case has no code of a user, so each failure is a fault of kubesim or of one of its checks.
 """
 
-import re
-
 from kubesim.testing import ClusterMachine, builders
 from kubesim.testing.generate.steps import NAMESPACE, Step
 from tests import tally
 from tests.property.controllers.lifecycle import GRACEFUL, assert_kept, expose_to_api_faults, perform_any
 from tests.property.controllers.other_clients import allow
+from tests.property.controllers.restarts import assert_restarted_kubelets_change_nothing
 from tests.property.controllers.strict import StrictMachine
-
-COMPARED_KINDS = (
-    "Node", "Pod", "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "PersistentVolumeClaim", "PersistentVolume",
-    "VolumeAttachment", "EndpointSlice",
-)  # fmt: skip
-VOLATILE_FIELD = re.compile(r"resourceVersion|managedFields|message|.*Time|images|.*ontainerStatuses")
+from tests.resync import resync_cluster
 
 
 def run_case(case):
@@ -38,7 +32,8 @@ def run_case(case):
         machine.check_converged()
         tally.record(cluster)
         if cluster.run_for("6m").converged:  # a node's pressure ends five minutes late
-            assert_restarts_change_nothing(cluster)
+            resync_cluster(cluster)
+            assert_restarted_kubelets_change_nothing(cluster)
 
 
 def machine_for(case):
@@ -56,35 +51,3 @@ def run_and_check(cluster, duration):
     """Check before the next step, since that or the healing may make up for a lost wake-up."""
     if cluster.run_for(duration).converged:
         assert_kept(cluster)
-
-
-def assert_restarts_change_nothing(cluster):
-    before = stable_fields(cluster)
-    for component in ("kube-controller-manager", "kube-scheduler"):
-        cluster.heal(cluster.crash(component))
-    assert_unchanged(before, stable_fields(cluster.run_for("1m")), "the controllers")
-    for node in cluster.list("Node"):
-        cluster.crash("kubelet", "1s", node=node["metadata"]["name"])
-    assert_unchanged(before, stable_fields(cluster.run_for("1m")), "the kubelets")
-
-
-def assert_unchanged(before, after, restarted):
-    for path in sorted({*before, *after}):
-        assert before.get(path) == after.get(path), f"a restart of {restarted} changes {path}\nfrom {before.get(path)} to {after.get(path)}"
-
-
-def stable_fields(cluster):
-    objects = {f"{kind} {each['metadata']['name']}/ ": each for kind in COMPARED_KINDS for each in cluster.objects(kind)}
-    return dict(fields_of(objects, ""))
-
-
-def fields_of(value, path):
-    """Yield the path and the value of each stable field. An item of a list of conditions is named by its type."""
-    if isinstance(value, list):
-        value = {each.get("type", index) if isinstance(each, dict) else index: each for index, each in enumerate(value)}
-    if not isinstance(value, dict):
-        yield path, value
-        return
-    for name, each in value.items():
-        if not VOLATILE_FIELD.fullmatch(str(name)):
-            yield from fields_of(each, f"{path}.{name}")
