@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import Any
 
 from kubesim._core.kernel.random import Stream
 from kubesim.api.conditions import TRUE, get_condition
@@ -188,13 +188,10 @@ def _create(ip_address: Object) -> Generator[Any, Any, int]:
     return revision
 
 
-class Reservation(NamedTuple):
-    """A node port that a Service is about to get. It is stored as a list, which JSON leaves as it is."""
-
-    port: int
-    owner: str  # the Service's key
-    time_ns: int
-    seen_revision: int  # etcd's revision just before the reservation was written
+# A node port that a Service is about to get: [port, the Service's key, time in ns, etcd's revision just before it was written].
+# JSON leaves a list as it is. Successive records share these lists, since copying thousands of them for each Service would be slow.
+Reservation = list[Any]
+_TIME_INDEX = 2
 
 
 class PortAllocator:
@@ -219,7 +216,7 @@ class PortAllocator:
         for _ in range(WRITES_MAX):
             stored = yield ("get_latest", PORTS_KEY)
             reservations = self._unexpired(stored)
-            taken = {*held_numbers(self._storage).ports, *(each.port for each in reservations)}
+            taken = {*held_numbers(self._storage).ports, *(port for port, _, _, _ in reservations)}
             for port in requested:
                 if port in taken:
                     raise AllocationError(f"{port}:provided port is already allocated")
@@ -253,19 +250,24 @@ class PortAllocator:
             return
         for _ in range(WRITES_MAX):
             stored = yield ("get_latest", PORTS_KEY)
-            remaining = [each for each in self._unexpired(stored) if each.port not in ports or each.seen_revision >= revision]
+            remaining = [each for each in self._unexpired(stored) if not _is_released(each, ports, revision)]
             if (yield _put_reservations(remaining, stored)):
                 return
 
     def _reservation(self, port: int, service: Object) -> Reservation:
-        return Reservation(port, key_of(service), self._storage.kernel.now_ns, self._storage.store.revision)
+        return [port, key_of(service), self._storage.kernel.now_ns, self._storage.store.revision]
 
     def _unexpired(self, stored: Any) -> list[Reservation]:
         rows = () if stored is None else stored.value.get("reservations", ())
         oldest_ns = self._storage.kernel.now_ns - RESERVATION_NS
-        return [each for each in map(Reservation._make, rows) if each.time_ns >= oldest_ns]
+        return [row for row in rows if row[_TIME_INDEX] >= oldest_ns]
+
+
+def _is_released(reservation: Reservation, ports: Collection[int], revision: int) -> bool:
+    port, _, _, seen_revision = reservation
+    return port in ports and seen_revision < revision
 
 
 def _put_reservations(reservations: list[Reservation], stored: Any) -> PutIf:
-    record = {"reservations": list(map(list, reservations)), "ports": {each.port: each.owner for each in reservations}}
+    record = {"reservations": reservations, "ports": {port: owner for port, owner, _, _ in reservations}}
     return PutIf(PORTS_KEY, record, 0 if stored is None else stored.mod_revision)

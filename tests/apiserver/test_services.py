@@ -116,6 +116,14 @@ def test_all_node_ports_can_be_had_and_no_more(api) -> None:
     assert (code, message.rpartition(": ")[2]) == (422, "range is full")
 
 
+def test_a_new_service_copies_no_earlier_reservation(api) -> None:
+    firsts = []
+    for name in "ab":
+        api(create("services", "default", service(name, type="NodePort")))
+        firsts.append(api.server.store.get(PORTS_KEY).value["reservations"][0])
+    assert firsts[0] is firsts[1]
+
+
 def test_types_change(api) -> None:
     made = api(create("services", "default", service(type="NodePort")))
     plain = api(update("services", changed(made, spec={**made["spec"], "type": "ClusterIP"})))
