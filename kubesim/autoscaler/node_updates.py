@@ -12,6 +12,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import get, patch
 from kubesim.autoscaler.environment import with_taints
 from kubesim.client.contract import Link
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler.state import UNSCHEDULABLE_TAINT
@@ -85,7 +86,10 @@ class NodeUpdates:
     def _retry_later(self, name: str, update: NodeUpdate) -> None:
         if update.remove or update.cordoned is False:
             self._unstored[name] = update.after(self._unstored.get(name, NodeUpdate()))
-            self._kubelets.kernel.after(RETRY_NS, self._retry, name)
+            kubelets = self._kubelets
+            due_ns = kubelets.kernel.now_ns + RETRY_NS
+            kubelets.kernel.at(due_ns, self._retry, name, priority=PRIORITY_BACKGROUND)
+            kubelets.node_retry_ns = max(kubelets.node_retry_ns, due_ns)
 
     def _retry(self, name: str) -> None:
         if name not in self._kubelets.nodes:

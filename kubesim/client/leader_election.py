@@ -82,6 +82,8 @@ class LeaderElector:
         self.is_running = False
         # While this returns true, every request would fail. Rounds are then skipped, so that the cluster can become idle.
         self.is_stranded: Callable[[], bool] = lambda: False
+        # Returns the time at which the caller stops waiting for convergence, or None. See ``is_locked_out``.
+        self.horizon_ns: Callable[[], int | None] = lambda: None
         self.is_paused = False  # its process is frozen, so its rounds lead to no failover
         self._client = link
         self._on_started = on_started
@@ -109,7 +111,16 @@ class LeaderElector:
         """Whether a failover may be under way: a leader has seen another holder, or a candidate no renewal for two retry periods."""
         if self.is_leader:
             return self.holder != self.identity
-        return self.kernel.now_ns - self._seen_ns > 2 * self.settings.retry_ns
+        return self.kernel.now_ns - self._seen_ns > 2 * self.settings.retry_ns and not self.is_locked_out
+
+    @property
+    def is_locked_out(self) -> bool:
+        """Whether an administrator has taken the Lease, for longer than any candidate would, and until after the horizon."""
+        horizon_ns = self.horizon_ns()
+        if horizon_ns is None or self.is_leader or self.holder in ("", self.identity):
+            return False
+        duration_ns = self._duration_ns_of(self._observed_lease)
+        return duration_ns > self.settings.duration_ns and self._seen_ns + duration_ns > max(horizon_ns, self.kernel.now_ns)
 
     # -- skipping idle rounds
 
@@ -196,13 +207,20 @@ class LeaderElector:
         if self._observed_lease is None or _spec_of(self._observed_lease) != _spec_of(outcome):
             self._seen_ns = self.kernel.now_ns
         self._observed_lease = outcome
-        expiry_ns = self._seen_ns + (_spec_of(outcome).get("leaseDurationSeconds") or 0) * SECOND
+        expiry_ns = self._seen_ns + self._duration_ns_of(outcome)
         if self.holder not in ("", self.identity) and expiry_ns > self.kernel.now_ns:
             # Another candidate holds the Lease, and it has not expired. The round succeeds if it has just seen a renewal. A leader's
             # round does not, or an idle control plane would suspend its renew deadline.
             self._has_succeeded = not self.is_leader and self._seen_ns == self.kernel.now_ns
             return
         self._update(outcome)
+
+    def _duration_ns_of(self, lease: Object | None) -> int:
+        """A Lease stores whole seconds. If they are ours, rounded down, then its holder relies on our exact duration."""
+        seconds: int = _spec_of(lease).get("leaseDurationSeconds") or 0
+        if seconds == self.settings.duration_ns // SECOND:
+            return self.settings.duration_ns
+        return seconds * SECOND
 
     def _update(self, lease: Object) -> None:
         self._write("update", self._build_lease(lease["metadata"], _spec_of(lease)))

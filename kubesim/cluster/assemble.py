@@ -64,6 +64,7 @@ class LocalControlPlane:
     _awaiting_restart: list[str] = field(default_factory=list)  # the names of crashed components
     _outage_since_ns: int | None = None
     after_outage: list[Callable[[], object]] = field(default_factory=list, init=False)  # each is called once, when the outage ends
+    horizon_ns: int | None = None  # unused, since there are no elections
 
     def __post_init__(self) -> None:
         self.usage = KubeletUsage(self.kubelets)

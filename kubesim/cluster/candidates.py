@@ -78,6 +78,11 @@ class ElectionCandidate:
         """Whether the process runs, and is not paused."""
         return self.link is not None and not self._is_paused
 
+    @property
+    def may_lead(self) -> bool:
+        """Whether the process works, and convergence waits for the election that it takes part in."""
+        return self.is_working and not (self.elector is not None and self.elector.is_locked_out)
+
     def start(self) -> None:
         """Start the process, unless it runs."""
         if self.link is not None:
@@ -93,6 +98,7 @@ class ElectionCandidate:
         identity = f"{self.host_name}_{plane.kernel.rng(f'{self._address.name}/{self._start_count}').uuid()}"
         self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._on_elected, self._on_lease_lost, election)
         self.elector.is_stranded = self._is_stranded
+        self.elector.horizon_ns = lambda: plane.horizon_ns
         self.elector.is_paused = self._is_paused
         self.elector.start()
 

@@ -81,6 +81,7 @@ if TYPE_CHECKING:
 
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their not-ready taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # time for the components to read a dump; none passes when a saved cluster is loaded
+NODE_RETRIES_MAX = 5  # retries of a refused write of a Node that run_until_converged waits for
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
 REJECTIONS_MAX_FOR_CONDITION = 30_000  # the limit in run_until, whose condition may become true despite such a rejection loop
 Predicate = Callable[["Cluster"], bool]
@@ -425,6 +426,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
                 report()
             return self._drive(until_ns, report, predicate=predicate) == virtual.STOPPED
 
+        self.parts.horizon_ns = None
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX_FOR_CONDITION), progress_display("running", progress) as report:
             wait = ConditionWait(
                 self.parts,
@@ -464,15 +466,27 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
                 launches and removes nodes without end.
         """
         until_ns = self._deadline_ns("timeout", timeout)
+        self.parts.horizon_ns = until_ns
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX), progress_display("running", progress) as report:
-            self.supervisor.run_pending_timers(
-                until_ns, lambda time_ns: self._drive(time_ns, report), lambda: self._run_until_idle(until_ns, report)
-            )
+            self._converge(until_ns, report)
         if not self.converged:
             raise self._timeout_error("convergence", timeout, changing_fields(self.supervisor))
         if self.autoscaler is not None and self.autoscaler.history.diagnosis:
             raise NotConverged(self.autoscaler.history.diagnosis, self.waits())
         return self
+
+    def _converge(self, until_ns: int, progress: Callable[[], object] | None) -> None:
+        """Run until the cluster is idle. Then let a refused write of a Node be retried a few times, since the refusal may have ended."""
+        run_to = partial(self._drive, progress=progress)
+        run_until_idle = partial(self._run_until_idle, until_ns, progress)
+        middle_ns = (self.kernel.now_ns + until_ns) // 2  # a retry that succeeds later might leave too little time for its effects
+        self.supervisor.run_pending_timers(until_ns, run_to, run_until_idle)
+        for _ in range(NODE_RETRIES_MAX):
+            retry_ns = self.parts.kubelets.node_retry_ns
+            if not self.kernel.now_ns <= retry_ns <= middle_ns:
+                return
+            run_to(retry_ns)
+            self.supervisor.run_pending_timers(until_ns, run_to, run_until_idle)
 
     def _deadline_ns(self, field: str, duration: Duration) -> int:
         """Return the time at which ``duration`` ends, capped at the cluster's lifetime. ``field`` names the argument in messages."""

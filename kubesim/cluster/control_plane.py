@@ -30,6 +30,7 @@ class ControlPlane(Protocol):
     kernel: Kernel  # the simulation's event loop and clock
     kubelets: Kubelets
     usage: KubeletUsage
+    horizon_ns: int | None  # the deadline of ``run_until_converged``, which does not wait for a Lease that expires later
 
     @property
     def apiserver(self) -> ApiClient:

@@ -79,6 +79,7 @@ class HAControlPlane:
         self.webhook_servers: WebhookServers = {}  # the users' programs that serve webhooks
         self.interposed_writes = InterposedWrites(self.kernel, self._shared_link)
         self.hops: Hops = ()  # the hosts that the current request has passed through
+        self.horizon_ns: int | None = None
         self._preemptions = PreemptionLog()
         self._last_leaders: dict[str, Any] = {}  # component name -> the instance that was elected last
 
@@ -426,8 +427,8 @@ class HAControlPlane:
         working_links = (link for link in self.links if not link.is_closed and link not in frozen_links)
         if any(link.is_waiting or not self._is_watch_current(link) for link in working_links):
             return False
-        working = [candidate for candidate in self.candidates if candidate.is_working]
-        return {candidate.name for candidate in working if candidate.is_leader} == {candidate.name for candidate in working}
+        awaited = [candidate for candidate in self.candidates if candidate.may_lead]
+        return {candidate.name for candidate in awaited if candidate.is_leader} == {candidate.name for candidate in awaited}
 
     def is_connection_intact(self, link: NetworkLink) -> bool:
         """Return whether both ends of a client's connection, if it has one, have counted the same messages.

@@ -22,7 +22,6 @@ from kubesim.api.meta import without_keys
 from kubesim.api.patch.merge import apply_merge_patch
 from kubesim.apiserver.requests import Request, patch
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
-from kubesim.kernel.time import MINUTE
 from kubesim.kubelet.node_conditions import (
     has_conditions,
     has_conditions_of_a_client,
@@ -37,8 +36,6 @@ if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent
 
 CONFLICT_RETRIES_MAX = 5  # how often a write of the Node or its status is repeated at once after a conflict
-# Nothing waits for the list of images. If only that is still refused after this time, the cluster counts as idle while the retries go on.
-IMAGES_AWAITED_NS = 5 * MINUTE
 IDENTITY_FIELDS = ("addresses", "daemonEndpoints", "nodeInfo")
 NO_FIELDS: Object = {}  # this and the next are shared, so never modified
 NO_IMAGES: list[Object] = []
@@ -57,8 +54,8 @@ class NodeStatus:
     """
 
     __slots__ = (
-        "_agent", "_failing_since_ns", "_followed", "_images", "_must_compare", "_observed", "_report_ns", "_timer", "first",
-        "is_first_stored", "is_shutting_down",
+        "_agent", "_followed", "_images", "_must_compare", "_observed", "_report_ns", "_timer", "first", "is_first_stored",
+        "is_shutting_down",
     )  # fmt: skip
 
     def __init__(self, agent: NodeAgent, first: Object) -> None:
@@ -71,7 +68,6 @@ class NodeStatus:
         self._images: Sequence[Object] = NO_IMAGES  # those of the last report
         self._followed: Object | None = None  # after a failed write of ``allocatable``: the last status in which it followed the capacity
         self._must_compare = False  # whether the next report compares the whole status
-        self._failing_since_ns: int | None = None  # None if the last write has succeeded
         self._report_ns: int | None = None  # when the next report is due
         self._timer = 0
 
@@ -136,11 +132,16 @@ class NodeStatus:
         """Take over from a kubelet whose last writes may be missing. ``volumes_in_use`` is None if they are not known."""
         if volumes_in_use is not None:
             self._observed = {**self._observed, "volumesInUse": volumes_in_use or None}
+        if not self._agent.is_online:
+            return
+        stored = self._agent.node["status"]
         # The former kubelet would have left a condition that a client has overwritten, for example to test its own controller.
-        ignored = ("conditions",) if has_conditions_of_a_client(self._agent.node["status"]) else ()
-        if self._agent.is_online and self._differs_beside(*ignored):
+        ignored = ("conditions",) if has_conditions_of_a_client(stored) else ()
+        if self._differs_beside("volumesInUse", *ignored):
             self._must_compare = True
             self._schedule_report(self._agent.kernel.now_ns)
+        elif volumes_in_use is not None and volumes_in_use != stored.get("volumesInUse", []):
+            self.volumes_changed(volumes_in_use)  # a patch leaves the conditions and images of a client as they are
 
     def conditions_changed(self, types: Sequence[str]) -> None:
         """Write the conditions of these types now."""
@@ -190,6 +191,8 @@ class NodeStatus:
             agent.kernel.cancel(self._timer)  # it waits for the end of a long pull
         self._report_ns = due_ns
         self._timer = agent.kernel.at(due_ns, self._report, priority=priority)
+        if priority == PRIORITY_BACKGROUND:
+            agent.kubelets.node_retry_ns = max(agent.kubelets.node_retry_ns, due_ns)
 
     def _report(self) -> None:
         """Write what is outdated. A kubelet that is away writes nothing, since it stores the whole status on its return."""
@@ -229,19 +232,24 @@ class NodeStatus:
 
     def _on_whole_stored(self) -> None:
         self.is_first_stored = True
-        self._failing_since_ns = None
         if not self._must_compare:  # otherwise another write has failed meanwhile
             self._followed = None
 
     def _on_failed(self, error: ApiError) -> None:
         if error.reason == "NotFound":  # the Node was deleted
             return
-        now_ns = self._agent.kernel.now_ns
-        if self._failing_since_ns is None:
-            self._failing_since_ns = now_ns
         self._must_compare = True
-        is_awaited = now_ns - self._failing_since_ns < IMAGES_AWAITED_NS or self._differs_beside("images")
-        self._schedule_report(now_ns, PRIORITY_NORMAL if is_awaited else PRIORITY_BACKGROUND)
+        priority = PRIORITY_NORMAL if self._misleads_controllers() else PRIORITY_BACKGROUND
+        self._schedule_report(self._agent.kernel.now_ns, priority)
+
+    def _misleads_controllers(self) -> bool:
+        """Whether the stored Node is wrong about its readiness, its pressure or its volumes in use, so that the cluster is not idle."""
+        node = self._agent.node
+        stored = node["status"]
+        if lacks_kubelet_status(node) or self._is_contradicted():
+            return True
+        is_still_shut_down = not (is_true(node, "Ready") or self.is_shutting_down or has_conditions_of_a_client(stored))
+        return is_still_shut_down or self._whole().get("volumesInUse") != stored.get("volumesInUse")
 
     # Requests
 

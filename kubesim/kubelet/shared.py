@@ -52,6 +52,9 @@ class SharedState:
         self.thresholds = parse_thresholds(config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
         self.factory = factory
         self.rejections = Rejections(kernel)  # detects a controller that creates Pods as fast as a kubelet rejects them
+        # When the last scheduled retry of a refused write of a Node is due. The refusal may be permanent, so such retries use background
+        # timers. ``run_until_converged`` waits for a few of them.
+        self.node_retry_ns = -1
         self.spec_cache = ParsedSpecCache()
         self.image_refs: dict[str, str] = {}  # image name -> the imageID that its containers report
         self.existing_images: tuple[str, ...] = ()  # if there are any, the pull of every other image fails

@@ -72,6 +72,11 @@ def test_a_refused_update_that_would_free_nothing_is_dropped(cluster, update):
 
 def test_the_retries_end_with_the_node(cluster):
     updates_of(cluster).send("node-1", NodeUpdate(cordoned=False))
-    assert not cluster.run_for("15s").converged
-    cluster.delete("Node", "node-1")
-    assert cluster.run_for("2m").converged
+    cluster.run_for("15s").delete("Node", "node-1")
+    now = cluster.run_for("2m").now
+    assert cluster.run_until_converged().now == now
+
+
+def test_a_cluster_converges_although_an_uncordon_is_always_refused(cluster):
+    updates_of(cluster).send("node-1", NodeUpdate(cordoned=False))
+    assert cluster.run_until_converged("1m").get("Node", "node-1")["spec"]["unschedulable"]

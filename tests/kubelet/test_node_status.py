@@ -4,6 +4,7 @@ import pytest
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, patch
+from kubesim.cluster.cluster import NODE_RETRIES_MAX
 from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet.eviction.usage import DISK
 from kubesim.kubelet.models.contract import Image
@@ -38,6 +39,14 @@ class Scene(World):
     @property
     def node(self):
         return self.get("node-0", "nodes")
+
+    def converge(self, seconds_max=1000):
+        """As ``Cluster.run_until_converged``, wait for some of the retries that do not keep the cluster busy."""
+        for _ in range(NODE_RETRIES_MAX):
+            if not super().converge(seconds_max):
+                return False
+            self.run(max(self.kubelets.node_retry_ns - self.kernel.now_ns, 0) / SECOND)
+        return super().converge(seconds_max)
 
     def condition(self, type_):
         return next(each for each in self.node["status"]["conditions"] if each["type"] == type_)
@@ -198,7 +207,7 @@ def test_a_refused_change_is_tried_in_each_period_until_it_is_stored(change):
     scene = Scene()
     scene.errors = {"update status": DENIED, "patch status": DENIED}
     make_change(scene)
-    assert not scene.converge(34)
+    scene.run(34)
     assert not is_shown(scene)
     scene.errors = {"get": [TIMEOUT]}
     assert scene.converge()
@@ -274,23 +283,22 @@ def test_a_retry_does_not_wait_for_a_slow_pull():
     assert scene.image_sizes() == [10_000]
 
 
-def test_refused_images_keep_the_cluster_busy_for_five_minutes_and_are_still_retried():
-    scene = Scene()
-    for image, sizes in (("small", [1]), ("medium", [2, 1])):  # a success starts the five minutes anew
-        scene.errors["update status"] = DENIED
-        scene.pull(image)
-        assert not scene.converge(295)
-        assert scene.converge(25)
-        scene.errors.clear()
-        scene.run(10)
-        assert scene.image_sizes() == sizes
-
-
-def test_any_other_refused_change_keeps_the_cluster_busy():
+@pytest.mark.parametrize("change", ["pressure", "volumes"])
+def test_a_refused_change_that_controllers_act_on_keeps_the_cluster_busy(change):
+    make_change, _ = CHANGES[change]
     scene = Scene()
     scene.errors = {"update status": DENIED, "patch status": DENIED}
-    scene.kubelet.status.volumes_changed(["disk"])
-    assert not scene.converge(400)
+    make_change(scene)
+    assert not scene.converge(100)
+
+
+def test_a_refused_return_from_a_shutdown_keeps_the_cluster_busy():
+    scene = Scene()
+    scene.kubelet.report_shutdown()
+    scene.kubelets.fail("node-0")
+    scene.errors["update status"] = DENIED
+    scene.kubelets.restore("node-0")
+    assert not scene.converge(100)
 
 
 def test_nothing_is_retried_for_a_deleted_node():

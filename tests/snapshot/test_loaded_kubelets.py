@@ -69,6 +69,14 @@ def test_conditions_that_a_client_has_set_stay():
     assert node_of(reloaded(cluster).run_for("10m"))["status"]["conditions"] == conditions
 
 
+def test_conditions_and_images_of_a_client_stay_although_the_volumes_in_use_are_corrected():
+    cluster = Cluster(nodes=1)
+    fields = {"conditions": [{"type": "PIDPressure", "status": "True"}], "images": [{"names": ["cached:1"], "sizeBytes": 1}]}
+    written = cluster.patch("Node", "node-1", {"status": fields}, subresource="status")
+    cluster.patch("Node", "node-1", {"status": {"volumesInUse": ["released"]}}, subresource="status")
+    assert node_of(reloaded(cluster).run_for("1m"))["status"] == written["status"]
+
+
 def test_a_node_that_was_shutting_down_is_down():
     cluster = Cluster(nodes=1, kubelet=GRACEFUL)
     slow = builders.pod()
