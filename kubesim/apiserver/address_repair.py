@@ -1,8 +1,8 @@
-"""Keeps the IPAddress objects equal to the cluster IPs of the stored Services.
+"""Keeps one IPAddress object for each cluster IP of a stored Service, and deletes the others.
 
-An IPAddress is left over if an apiserver fails between its write and that of the Service. One is missing if a client has deleted it.
-The two sets are compared in each round of compaction, and when ``kubesim serve`` starts. Those rounds end soon after the last write, so
-an idle cluster stays idle. Node ports need no repair, because their reservations expire.
+An IPAddress *leaks* if an apiserver fails after creating it and before storing the Service. One is missing if a client has deleted it.
+Both are looked for in each round of etcd compaction, and when ``kubesim serve`` starts. Those rounds end soon after the last write, so
+an idle cluster stays idle. Node ports need no repair, because their reservations expire (see ``allocators.py``).
 
 Upstream: pkg/registry/core/service/ipallocator/controller/repairip.go.
 """
@@ -24,7 +24,7 @@ class AddressRepair:
     """The repair loop of one apiserver, whose ``driver`` performs its etcd requests."""
 
     def __init__(self, driver: Driver, storage: Storage, allocator: AddressAllocator) -> None:
-        # False for a restored snapshot, which may have been taken without the Services that its IPAddresses belong to.
+        # Whether leaked IPAddresses are deleted. Not in a restored snapshot, which may lack the Services that they belong to.
         self.frees_leaks = True
         self._driver = driver
         self._storage = storage
@@ -33,11 +33,11 @@ class AddressRepair:
         self._is_running = False
 
     def start(self) -> None:
-        """Begin the repairs, because the server can write to etcd."""
+        """Enable ``run``. Call this once the apiserver can write to etcd."""
         self._is_running = True
 
     def stop(self) -> None:
-        """End the repairs, because the process has ended."""
+        """Disable ``run``, because the apiserver's process has ended."""
         self._is_running = False
 
     def run(self) -> None:
@@ -50,7 +50,8 @@ class AddressRepair:
         missing = sorted(filter(is_plain_ipv4, held - recorded.keys()))
         unused = sorted(address for address in recorded.keys() - held if self.frees_leaks and is_managed(recorded[address]))
         if missing or unused:
-            self._timer.start(RESERVATION_NS, self.run)  # an unused address may still be reserved, and etcd may fail
+            # Look again later, since an unused address may still be reserved, and a write to etcd may fail.
+            self._timer.start(RESERVATION_NS, self.run)
             task = Task(self._driver, lambda outcome: None)
             task.call_when_running(task.run, self._repair(missing, unused))
 

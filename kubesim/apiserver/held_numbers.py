@@ -1,4 +1,8 @@
-"""The cluster IPs and node ports that the stored Services hold. Whatever else is recorded, no second Service gets one of these."""
+"""An index of the cluster IPs and node ports of the stored Services.
+
+A *number* is a cluster IP or a node port, and a Service *holds* those that its spec names. The allocators never give a held number to a
+second Service, even if its IPAddress object or its reservation is missing.
+"""
 
 from collections.abc import Iterable
 from typing import Any
@@ -29,23 +33,24 @@ def ports_of(service: Object | None) -> list[int]:
 
 
 class HeldNumbers:
-    """An index of the Services. A number has several holders only in data from a release that gave it out twice."""
+    """The Services that hold each number. There are several only in data from a release that allocated a number twice."""
 
     def __init__(self) -> None:
-        self.addresses: dict[str, dict[bytes, Object]] = {}  # address -> its holders, by their etcd keys
-        self.ports: dict[int, dict[bytes, Object]] = {}  # likewise
+        self.addresses: dict[str, dict[bytes, Object]] = {}  # cluster IP -> the Services that hold it, by their etcd keys
+        self.ports: dict[int, dict[bytes, Object]] = {}  # node port -> the same
         self._services: dict[bytes, Object] = {}
 
     def update(self, key: bytes, obj: Object | None) -> None:
         """Add or replace a Service, or remove it with None."""
         old = self._services.pop(key, None)
-        _move(self.addresses, addresses_of(old), addresses_of(obj), key, obj)
-        _move(self.ports, ports_of(old), ports_of(obj), key, obj)
+        _reindex(self.addresses, addresses_of(old), addresses_of(obj), key, obj)
+        _reindex(self.ports, ports_of(old), ports_of(obj), key, obj)
         if obj is not None:
             self._services[key] = obj
 
 
-def _move(holders: dict[Any, dict[bytes, Any]], old: Iterable[Any], new: Iterable[Any], key: bytes, service: Object | None) -> None:
+def _reindex(holders: dict[Any, dict[bytes, Any]], old: Iterable[Any], new: Iterable[Any], key: bytes, service: Object | None) -> None:
+    """Replace the ``old`` numbers of the Service with this etcd ``key`` by its ``new`` ones."""
     for number in set(old):
         del holders[number][key]
         if not holders[number]:

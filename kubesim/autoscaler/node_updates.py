@@ -1,7 +1,8 @@
 """Writes an autoscaler's taints and cordons to the Nodes of a cluster.
 
-An autoscaler decides once that a node takes Pods again. If that write were lost, the node would stay empty while Pods wait for it. So an
-uncordon and the removal of a taint are tried until they are stored. A refused taint or cordon is dropped, and the drain goes on without it.
+An autoscaler uncordons a node, or removes its taint, only once. If that write were lost, the node would stay empty while Pods wait for it.
+So these writes, which *release* the node, are retried until they are stored. A refused taint or cordon is not retried, and the drain goes
+on without it.
 """
 
 from collections.abc import Sequence
@@ -29,12 +30,12 @@ class NodeUpdate(NamedTuple):
     cordoned: bool | None = None
 
     def after(self, earlier: "NodeUpdate") -> "NodeUpdate":
-        """One update with the effect of both. ``earlier`` adds no taint."""
+        """Combine ``earlier`` and then this update into one. ``earlier`` must add no taint."""
         cordoned = earlier.cordoned if self.cordoned is None else self.cordoned
         return NodeUpdate(self.add, list(dict.fromkeys([*earlier.remove, *self.remove])), cordoned)
 
     def releasing_part(self) -> "NodeUpdate":
-        """What this update takes off the node."""
+        """The part of this update that releases the node: its uncordon, and the taints that it removes for good."""
         added_keys = {taint["key"] for taint in self.add}
         removed_keys = [key for key in self.remove if key not in added_keys]
         return NodeUpdate((), removed_keys, False if self.cordoned is False else None)
@@ -58,14 +59,14 @@ class NodeUpdates:
     def __init__(self, link: Link, kubelets: Kubelets) -> None:
         self._link = link
         self._kubelets = kubelets
-        self._unstored: dict[str, NodeUpdate] = {}  # by node: what the next update must take off it too
+        self._pending_releases: dict[str, NodeUpdate] = {}  # by node: the release that is not stored yet
 
     def send(self, name: str, update: NodeUpdate) -> None:
-        """Read a Node, and patch it."""
-        if name in self._unstored:
-            update = update.after(self._unstored.pop(name))
+        """Read a Node, and patch it. The patch includes any earlier release of that node that is not stored yet."""
+        if name in self._pending_releases:
+            update = update.after(self._pending_releases.pop(name))
         agent = self._kubelets.nodes.get(name)
-        is_registering = agent is not None and "uid" not in agent.node["metadata"]
+        is_registering = agent is not None and "uid" not in agent.node["metadata"]  # its Node does not exist yet, but will
         self._link.send(get("nodes", "", name), partial(self._on_read, name, update, is_registering))
 
     def _on_read(self, name: str, update: NodeUpdate, is_registering: bool, stored: Object | ApiError) -> None:
@@ -85,7 +86,7 @@ class NodeUpdates:
 
     def _retry_later(self, name: str, update: NodeUpdate) -> None:
         if update.remove or update.cordoned is False:
-            self._unstored[name] = update.after(self._unstored.get(name, NodeUpdate()))
+            self._pending_releases[name] = update.after(self._pending_releases.get(name, NodeUpdate()))
             kubelets = self._kubelets
             due_ns = kubelets.kernel.now_ns + RETRY_NS
             kubelets.kernel.at(due_ns, self._retry, name, priority=PRIORITY_BACKGROUND)
@@ -93,6 +94,6 @@ class NodeUpdates:
 
     def _retry(self, name: str) -> None:
         if name not in self._kubelets.nodes:
-            self._unstored.pop(name, None)
-        elif name in self._unstored:
+            self._pending_releases.pop(name, None)
+        elif name in self._pending_releases:
             self.send(name, NodeUpdate())

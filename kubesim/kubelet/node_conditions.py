@@ -16,7 +16,7 @@ CONDITIONS = (  # (type, status, reason, message) on a healthy node
     ("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
     ("Ready", "True", "KubeletReady", "kubelet is posting ready status"),
 )
-SHUTTING_DOWN = {"status": "False", "reason": "KubeletNotReady", "message": "node is shutting down"}  # of the condition Ready
+SHUTTING_DOWN = {"status": "False", "reason": "KubeletNotReady", "message": "node is shutting down"}  # overrides fields of Ready
 CONDITIONS_CACHE_SIZE = 16
 
 
@@ -42,13 +42,16 @@ def own_conditions(pressure: Sequence[str], is_shutting_down: bool, now_ns: int)
 
 
 def has_conditions(status: Object, conditions: Sequence[Object]) -> bool:
-    """Whether a Node's status agrees with each of these conditions, whatever its times and reasons."""
+    """Whether a Node's status has each of these conditions with the same True or False. Times and reasons are ignored."""
     stored = {each["type"]: each["status"] for each in status.get("conditions") or ()}
     return all(stored.get(each["type"]) == each["status"] for each in conditions)
 
 
 def with_conditions(status: Object, conditions: Sequence[Object]) -> Object:
-    """The status with these conditions first. One that stays True or False keeps its transition time, and those of other types stay."""
+    """Return the status with these conditions, followed by its conditions of other types.
+
+    A condition whose True or False does not change keeps its ``lastTransitionTime``.
+    """
     old = {condition["type"]: condition for condition in status.get("conditions") or ()}
     merged = []
     for condition in conditions:
@@ -70,20 +73,21 @@ def has_unknown_readiness(conditions: Sequence[Object]) -> bool:
 
 
 def reported_pressure(status: Object) -> list[str]:
-    """The types of the pressure conditions that a kubelet has set to True. A client that sets one leaves another reason."""
-    reported = _explanations(status.get("conditions") or ())
+    """The types of the pressure conditions that are True with a kubelet's own reason and message, and so were not set by a client."""
+    reported = _without_times(status.get("conditions") or ())
     return [name for name in PRESSURE_MESSAGES if reported.get(name) == _UNHEALTHY[name]]
 
 
 def has_conditions_of_a_client(status: Object) -> bool:
-    """Whether one of the kubelet's four conditions is missing, or says what no kubelet says."""
-    reported = _explanations(status.get("conditions") or ())
+    """Whether one of the kubelet's four conditions is missing, or has a status, reason and message that no kubelet writes."""
+    reported = _without_times(status.get("conditions") or ())
     return any(reported.get(name) not in (_HEALTHY[name], _UNHEALTHY[name]) for name in _HEALTHY)
 
 
-def _explanations(conditions: Sequence[Object]) -> dict[str, tuple[object, ...]]:
+def _without_times(conditions: Sequence[Object]) -> dict[str, tuple[object, ...]]:
+    """Map each condition's type to its status, reason and message."""
     return {each["type"]: (each["status"], each.get("reason"), each.get("message")) for each in conditions}
 
 
-_HEALTHY = _explanations(own_conditions((), is_shutting_down=False, now_ns=0))
-_UNHEALTHY = _explanations(own_conditions(tuple(PRESSURE_MESSAGES), is_shutting_down=True, now_ns=0))
+_HEALTHY = _without_times(own_conditions((), is_shutting_down=False, now_ns=0))
+_UNHEALTHY = _without_times(own_conditions(tuple(PRESSURE_MESSAGES), is_shutting_down=True, now_ns=0))

@@ -1,10 +1,11 @@
 """The desired status of a kubelet's Node, and the writes that store it.
 
-The desired status is the stored one, with what the kubelet knows better: its four conditions, its images and its volumes in use. All else,
-such as capacities and the conditions of other components, stays as clients have written it.
+The desired status is the stored one, with the fields that the kubelet owns: its four conditions, its images and its volumes in use. All
+else, such as capacities and the conditions of other components, stays as clients have written it.
 
 While its writes succeed, a kubelet writes only the part that has changed. After a failed write, a reconnect, a reboot or a load, it does
-not track which part is missing. It compares the whole status, once in each status period, until that is stored.
+not track which part is missing. It compares the whole status in each *report*, until that is stored. A report is a periodic status update,
+which is scheduled only if there may be something to write.
 
 Upstream: pkg/kubelet/kubelet_node_status.go, which compares the whole status in every period.
 """
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
 
 CONFLICT_RETRIES_MAX = 5  # how often a write of the Node or its status is repeated at once after a conflict
 IDENTITY_FIELDS = ("addresses", "daemonEndpoints", "nodeInfo")
-NO_FIELDS: Object = {}  # this and the next are shared, so never modified
+NO_FIELDS: Object = {}  # all kubelets share this and ``NO_IMAGES``, so neither is ever modified
 NO_IMAGES: list[Object] = []
 
 # Cached by the identity of the argument. This pays off because nodes that register together share their conditions.
@@ -48,13 +49,13 @@ class NodeStatus:
     """Keeps the status of one Node up to date. ``agent`` is its kubelet, and ``agent.node`` the latest known version of the Node.
 
     Attributes:
-        first: The status with which the kubelet has started.
-        is_first_stored: Whether the Node has had that status. From then on, a client may change its capacity or its addresses.
+        first: The status with which the kubelet first registers its Node.
+        is_first_stored: Whether that status has been stored. From then on, a client may change its capacity or its addresses.
         is_shutting_down: Whether a graceful shutdown is under way, in which the node is not ready.
     """
 
     __slots__ = (
-        "_agent", "_followed", "_images", "_must_compare", "_observed", "_report_ns", "_timer", "first", "is_first_stored",
+        "_agent", "_before_capacity_change", "_images", "_must_compare", "_own_fields", "_report_ns", "_timer", "first", "is_first_stored",
         "is_shutting_down",
     )  # fmt: skip
 
@@ -63,36 +64,39 @@ class NodeStatus:
         self.first = first
         self.is_first_stored = False
         self.is_shutting_down = False
-        # ``images`` and ``volumesInUse``, as a merge patch. Until one of them changes, its stored value stands, such as that of a dump.
-        self._observed = NO_FIELDS
+        # The kubelet's ``images`` and ``volumesInUse``, as a merge patch. A field enters it when it first changes. Until then the stored
+        # value stays, such as that of a dump.
+        self._own_fields = NO_FIELDS
         self._images: Sequence[Object] = NO_IMAGES  # those of the last report
-        self._followed: Object | None = None  # after a failed write of ``allocatable``: the last status in which it followed the capacity
+        # When a client changes an extended resource's capacity, the kubelet updates ``allocatable``. If that write has failed, this is the
+        # status before the client's change.
+        self._before_capacity_change: Object | None = None
         self._must_compare = False  # whether the next report compares the whole status
         self._report_ns: int | None = None  # when the next report is due
-        self._timer = 0
+        self._timer = 0  # the kernel's handle of the next report
 
     # The desired status
 
     def desired(self, status: Object) -> Object:
-        """Return ``status`` with all that the kubelet knows better. The result equals ``status`` if that is up to date."""
+        """Return ``status`` with the kubelet's values in the fields that it owns. The result equals ``status`` if that is up to date."""
         conditions = self._own_conditions()
         if not has_conditions(status, conditions):
             status = with_conditions(status, conditions)
-        if self._followed is not None and (amounts := allocatable_changes(self._followed, status)):
+        if self._before_capacity_change is not None and (amounts := allocatable_changes(self._before_capacity_change, status)):
             status = apply_merge_patch(status, {"allocatable": amounts})
-        return apply_merge_patch(status, self._observed) if self._observed else status
+        return apply_merge_patch(status, self._own_fields) if self._own_fields else status
 
     def renewed(self) -> Object:
         """The desired status with a new heartbeat, from which the node lifecycle controller learns that the kubelet is back."""
-        return self.desired(with_conditions(self._known(), self._own_conditions()))
+        return self.desired(with_conditions(self._base_status(), self._own_conditions()))
 
     def _own_conditions(self) -> list[Object]:
         agent = self._agent
         pressure = () if agent.monitor is None else agent.monitor.conditions
         return own_conditions(pressure, self.is_shutting_down, agent.kernel.now_ns)
 
-    def _known(self) -> Object:
-        """The status on which the next write builds. An outage may have kept the first one from the stored Node."""
+    def _base_status(self) -> Object:
+        """The status on which the next write builds: the stored one, completed from ``first`` if an outage has kept that from the Node."""
         node = self._agent.node
         status: Object = node["status"]
         if lacks_kubelet_status(node):
@@ -101,12 +105,13 @@ class NodeStatus:
             return status
         return {**self.first, **status, **{name: self.first[name] for name in IDENTITY_FIELDS}}
 
-    def _whole(self) -> Object:
-        return self.desired(self._known())
+    def _whole_desired(self) -> Object:
+        """The whole status that the Node should have now."""
+        return self.desired(self._base_status())
 
-    def _differs_beside(self, *ignored_fields: str) -> bool:
-        """Whether the stored status, as far as it is known, differs from the desired one."""
-        return without_keys(self._whole(), *ignored_fields) != without_keys(self._agent.node["status"], *ignored_fields)
+    def _differs_apart_from(self, *ignored_fields: str) -> bool:
+        """Whether the last seen status of the Node differs from the desired one in any other field."""
+        return without_keys(self._whole_desired(), *ignored_fields) != without_keys(self._agent.node["status"], *ignored_fields)
 
     def _is_contradicted(self) -> bool:
         """Whether the stored Node has Ready=Unknown, or is wrong about a kind of pressure that this kubelet has had."""
@@ -124,20 +129,20 @@ class NodeStatus:
 
         def registered() -> Object:
             result = with_stored_volumes(status, self._agent.node["status"])
-            return self.desired(result) if self._agent.alive else result  # a node may be given as down
+            return self.desired(result) if self._agent.alive else result  # a node that is added as not ready stays so
 
         self._update(registered, self._on_whole_stored)
 
     def resume(self, volumes_in_use: list[str] | None) -> None:
-        """Take over from a kubelet whose last writes may be missing. ``volumes_in_use`` is None if they are not known."""
+        """Take over from the kubelet of a saved cluster, whose last writes may be missing. ``volumes_in_use`` is None if unknown."""
         if volumes_in_use is not None:
-            self._observed = {**self._observed, "volumesInUse": volumes_in_use or None}
+            self._own_fields = {**self._own_fields, "volumesInUse": volumes_in_use or None}
         if not self._agent.is_online:
             return
         stored = self._agent.node["status"]
         # The former kubelet would have left a condition that a client has overwritten, for example to test its own controller.
         ignored = ("conditions",) if has_conditions_of_a_client(stored) else ()
-        if self._differs_beside("volumesInUse", *ignored):
+        if self._differs_apart_from("volumesInUse", *ignored):
             self._must_compare = True
             self._schedule_report(self._agent.kernel.now_ns)
         elif volumes_in_use is not None and volumes_in_use != stored.get("volumesInUse", []):
@@ -147,7 +152,7 @@ class NodeStatus:
         """Write the conditions of these types now."""
 
         def changed() -> Object:
-            status = self._known()
+            status = self._base_status()
             new = {each["type"]: each for each in self._own_conditions() if each["type"] in types}
             return {**status, "conditions": [new.get(each["type"], each) for each in status["conditions"]]}
 
@@ -157,7 +162,7 @@ class NodeStatus:
     def volumes_changed(self, names: list[str]) -> None:
         """Write ``volumesInUse`` now."""
         fields = {"volumesInUse": names or None}
-        self._observed = {**self._observed, **fields}
+        self._own_fields = {**self._own_fields, **fields}
         if self._agent.is_online:
             self._agent.link.send(self._patch(fields).trusted(), self._on_patched)
 
@@ -172,8 +177,9 @@ class NodeStatus:
         if (amounts := allocatable_changes(old, new)) and agent.is_online:
             agent.link.send(self._patch({"allocatable": amounts}), partial(self._on_allocatable_patched, old))
         images = new.get("images", self._images)
+        # A new list with an image that the kubelet has not reported is a client's. It stays until the kubelet's own list changes.
         if images != self._images and images != old.get("images") and any(each not in self._images for each in images):
-            self._observed = without_keys(self._observed, "images")  # a client's list stands until the kubelet's own changes
+            self._own_fields = without_keys(self._own_fields, "images")
         if self._is_contradicted():
             self._schedule_report(agent.kernel.now_ns)
 
@@ -188,30 +194,30 @@ class NodeStatus:
         if self._report_ns is not None:
             if self._report_ns <= due_ns:
                 return
-            agent.kernel.cancel(self._timer)  # it waits for the end of a long pull
+            agent.kernel.cancel(self._timer)  # the later report was waiting for the end of a long pull
         self._report_ns = due_ns
         self._timer = agent.kernel.at(due_ns, self._report, priority=priority)
         if priority == PRIORITY_BACKGROUND:
             agent.kubelets.node_retry_ns = max(agent.kubelets.node_retry_ns, due_ns)
 
     def _report(self) -> None:
-        """Write what is outdated. A kubelet that is away writes nothing, since it stores the whole status on its return."""
+        """Write what is outdated. A kubelet that is offline writes nothing, since it stores the whole status on its return."""
         agent = self._agent
         must_compare = self._must_compare
         self._report_ns = None
         self._must_compare = False
-        has_new_images = self._list_images()
+        has_new_images = self._refresh_images()
         if agent.is_online:
             if must_compare:  # the informer may not have shown yet whether a write that has timed out took effect
                 self._read(self._compare)
             elif self._is_contradicted() or lacks_kubelet_status(agent.node):
                 self._compare()
             elif has_new_images:
-                self._update(lambda: {**self._known(), "images": self._images}, is_trusted=True)
+                self._update(lambda: {**self._base_status(), "images": self._images}, is_trusted=True)
         if agent.images.is_pulling(agent.kernel.now_ns):
             self.images_changed(agent.kernel.now_ns)
 
-    def _list_images(self) -> bool:
+    def _refresh_images(self) -> bool:
         """Bring the desired list of images up to date, and return whether it has changed."""
         agent = self._agent
         config = agent.kubelets.config
@@ -221,21 +227,23 @@ class NodeStatus:
         if images == self._images:
             return False
         self._images = images
-        self._observed = {**self._observed, "images": images}
+        self._own_fields = {**self._own_fields, "images": images}
         return True
 
     def _compare(self) -> None:
-        if self._differs_beside():
-            self._update(self._whole, self._on_whole_stored)
+        """Write the whole status if any part of it is outdated."""
+        if self._differs_apart_from():
+            self._update(self._whole_desired, self._on_whole_stored)
         else:
             self._on_whole_stored()
 
     def _on_whole_stored(self) -> None:
         self.is_first_stored = True
         if not self._must_compare:  # otherwise another write has failed meanwhile
-            self._followed = None
+            self._before_capacity_change = None
 
     def _on_failed(self, error: ApiError) -> None:
+        """Schedule a report that compares the whole status."""
         if error.reason == "NotFound":  # the Node was deleted
             return
         self._must_compare = True
@@ -249,14 +257,14 @@ class NodeStatus:
         if lacks_kubelet_status(node) or self._is_contradicted():
             return True
         is_still_shut_down = not (is_true(node, "Ready") or self.is_shutting_down or has_conditions_of_a_client(stored))
-        return is_still_shut_down or self._whole().get("volumesInUse") != stored.get("volumesInUse")
+        return is_still_shut_down or self._whole_desired().get("volumesInUse") != stored.get("volumesInUse")
 
     # Requests
 
     def _update(
         self, status: Callable[[], Object], done: Callable[[], None] | None = None, is_trusted: bool = False, attempt: int = 0
     ) -> None:
-        """Store ``status()``, and then call ``done``. After a conflict, read the Node again, and store what ``status()`` makes of it."""
+        """Store ``status()``, and then call ``done``. After a conflict, read the Node again, and call ``status`` anew."""
         agent = self._agent
 
         def on_written(outcome: Object | ApiError) -> None:
@@ -273,12 +281,13 @@ class NodeStatus:
         agent.link.send(request.trusted() if is_trusted else request, on_written)
 
     def _read(self, then: Callable[[], None]) -> None:
+        """Get the Node from the apiserver, and call ``then``."""
         agent = self._agent
 
         def on_read(outcome: Object | ApiError) -> None:
             if isinstance(outcome, ApiError):
                 self._on_failed(outcome)
-            elif agent.is_online == was_online:  # otherwise it has gone away, or has come back and registers
+            elif agent.is_online == was_online:  # otherwise it has gone offline, or is back and registers anyway
                 agent.observe_node(outcome)
                 then()
 
@@ -296,5 +305,5 @@ class NodeStatus:
 
     def _on_allocatable_patched(self, old: Object, outcome: Object | ApiError) -> None:
         if isinstance(outcome, ApiError):
-            self._followed = self._followed or old
+            self._before_capacity_change = self._before_capacity_change or old
             self._on_failed(outcome)

@@ -1,4 +1,4 @@
-"""Registers a kubelet's Node, tries again if that is refused, and then keeps the node's Lease.
+"""Registers a kubelet's Node, tries again if that is refused, and then renews the node's Lease.
 
 Upstream: pkg/kubelet/kubelet_node_status.go (registerWithAPIServer), component-helpers/apimachinery/lease.
 """
@@ -35,7 +35,8 @@ class Registrar:
 
     def __init__(self, agent: NodeAgent) -> None:
         self._agent = agent
-        self._first_node: Object | None = None  # the Node with the kubelet's labels and Pod CIDR, until its registration has succeeded
+        # The Node as the kubelet first sends it, with its labels and Pod CIDR. None once a registration has succeeded.
+        self._first_node: Object | None = None
         self._waits_for_admission = False
         self._retry_timer = 0
         self.lease: LazyLeaseHandle | None = None
@@ -47,7 +48,7 @@ class Registrar:
         """Register for the first time.
 
         Args:
-            is_stored: The Node is known to exist, so no create is tried. One in flight could arrive after a delete, and undo it.
+            is_stored: The Node is known to exist, so no create is sent. A create in flight could bring back a deleted Node.
             waits_for_admission: If a webhook or policy denies a new Node, try again. Otherwise that raises ValueError.
         """
         self._first_node = self._agent.node
@@ -118,9 +119,13 @@ class Registrar:
         return agent.kubelets.nodes.get(agent.name) is not agent or (isinstance(outcome, ApiError) and outcome.reason == "NotFound")
 
     def _on_refused(self, error: ApiError) -> None:
-        """Try again later, as upstream does. Raises ValueError if a new Node is invalid, or is denied although its caller relies on it."""
+        """Try again later, as upstream does.
+
+        Raises:
+            ValueError: A new Node is invalid, or a webhook or policy denies it and ``waits_for_admission`` is false.
+        """
         agent = self._agent
-        if "uid" not in agent.node["metadata"]:
+        if "uid" not in agent.node["metadata"]:  # the Node has never been stored
             is_outage = error.code >= 500 or error.code == 429
             is_denied = " denied " in error.message  # by a webhook or a policy, which may choose any code
             if not (is_outage or (is_denied and self._waits_for_admission)):
@@ -136,7 +141,7 @@ class Registrar:
     # The Lease
 
     def start_lease(self) -> None:
-        """Begin to renew the Lease, unless the kubelet does so already, is away, or is kept from it by a fault."""
+        """Begin to renew the Lease, unless the kubelet does so already, is offline, or a fault has stopped the renewals."""
         agent = self._agent
         if not (agent.alive and agent.connected) or self.is_lease_stopped or self.lease is not None:
             return
