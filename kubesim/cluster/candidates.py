@@ -35,6 +35,7 @@ class CandidatePlane(Protocol):
     """The part of ``HAControlPlane`` that a candidate uses."""
 
     config: ClusterConfig
+    horizon_ns: int | None  # the deadline of ``run_until_converged``
     kernel: Kernel
     network: Network
     etcd_cluster: EtcdCluster

@@ -47,7 +47,7 @@ NAMES = st.sampled_from("aaabbc").flatmap(lambda name: WORDS if name == "c" else
 REPLICAS = st.integers(0, 4)
 MUTABLE_JOB_FIELDS = {"parallelism": st.integers(1, 3), "backoffLimit": st.integers(0, 3)}
 # The immutable fields of the workloads that this example has drawn so far, by kind, namespace and name.
-IMMUTABLE_FIELDS = st.shared(st.builds(dict), key="kubesim/immutable fields")
+IMMUTABLE_FIELDS: st.SearchStrategy[dict[tuple[str, str, str], Object]] = st.shared(st.builds(dict), key="kubesim/immutable fields")
 SOMETIMES = st.sampled_from((False, False, False, True))
 # Hypothesis takes longer to build and validate a strategy than to draw from it. So strategies are cached. Callers change
 # the dicts that they draw, so a cached strategy builds each anew, with ``st.builds`` and not ``st.just``.
