@@ -109,8 +109,14 @@ class Expectations:
 
 DELAY_ROUNDING_NS = 250 * MILLISECOND  # a rate-limiter delay longer than this is extended to end at a multiple of it
 READ_VERBS = ("get", "list")
-# The controllers that upstream makes wait for their own Pod creations and deletions, even before Kubernetes 1.36.
-CONTROLLERS_WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
+# The controllers that upstream makes wait for their own writes to one resource, even before Kubernetes 1.36.
+AWAITED_RESOURCES = {
+    "daemonset-controller": "pods",
+    "job-controller": "pods",
+    "replicaset-controller": "pods",
+    "replicationcontroller-controller": "pods",
+    "endpoints-controller": "endpoints",  # upstream's staleEndpointsTracker
+}
 
 
 class Execution:
@@ -273,7 +279,7 @@ class Execution:
         """Record a successful write as an expectation, so that the key is not reconciled again until the informer caches show the write."""
         worker = self.worker
         # ``reads_own_writes`` is true from Kubernetes 1.36 on, where a controller waits for its writes to any resource.
-        if not worker.reads_own_writes and not (request.resource == "pods" and worker.user in CONTROLLERS_WITH_POD_EXPECTATIONS):
+        if not worker.reads_own_writes and request.resource != AWAITED_RESOURCES.get(worker.user):
             return
         verb, resource = request.verb, request.resource
         metadata = outcome.get("metadata") or {}

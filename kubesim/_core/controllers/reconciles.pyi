@@ -3,7 +3,7 @@
 from kubesim._core.apiserver.requests import Request
 from kubesim.api.errors import ApiError
 
-CONTROLLERS_WITH_POD_EXPECTATIONS: tuple[str, ...]
+AWAITED_RESOURCES: dict[str, str]
 
 class ReconcileLoop:
     def __init__(self, worker: object, action_types: tuple[type, type, type]) -> None: ...

@@ -27,8 +27,14 @@ from kubesim._core.client.expectations cimport Expectations
 from kubesim._core.client.workqueue cimport WorkQueue
 
 cdef int64_t DELAY_ROUNDING_NS = 250_000_000  # a rate-limiter delay longer than this is extended to end at a multiple of it
-# The controllers that upstream makes wait for their own Pod creations and deletions, even before Kubernetes 1.36.
-CONTROLLERS_WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
+# The controllers that upstream makes wait for their own writes to one resource, even before Kubernetes 1.36.
+AWAITED_RESOURCES = {
+    "daemonset-controller": "pods",
+    "job-controller": "pods",
+    "replicaset-controller": "pods",
+    "replicationcontroller-controller": "pods",
+    "endpoints-controller": "endpoints",  # upstream's staleEndpointsTracker
+}
 
 
 @cython.final
@@ -284,7 +290,7 @@ cdef class Execution:
         """Record a successful write as an expectation, so that the key is not reconciled again until the informer caches show the write."""
         cdef ReconcileLoop loop = self.loop
         # ``reads_own_writes`` is true from Kubernetes 1.36 on, where a controller waits for its writes to any resource.
-        if not loop.reads_own_writes and not (request.resource == "pods" and loop.user in CONTROLLERS_WITH_POD_EXPECTATIONS):
+        if not loop.reads_own_writes and request.resource != AWAITED_RESOURCES.get(loop.user):
             return 0
         metadata = dict_get(outcome, "metadata") or {}
         if request.verb == "delete":
