@@ -59,7 +59,7 @@ if sys.platform == "linux":
 OPTIMIZED = {
     # The filter and score kernels, and the loops over a table's bytes, need vector instructions. The array loop needs inlining.
     "-O3": {
-        "array_loop": "loop",
+        "array_loop": "loop score_index",
         "batch": "node_index residents sparse_plan timeline_search",
         "replay": "encoders",
         "scheduler": "parts resources scan steps",
