@@ -81,8 +81,8 @@ class ElectionCandidate:
 
     @property
     def may_lead(self) -> bool:
-        """Whether the process works, and convergence waits for the election that it takes part in."""
-        return self.is_working and not (self.elector is not None and self.elector.is_locked_out)
+        """Whether convergence waits for the election that it takes part in. It does for a process that has crashed."""
+        return not self._is_paused and not (self.link is not None and self.elector is not None and self.elector.is_locked_out)
 
     def start(self) -> None:
         """Start the process, unless it runs."""

@@ -418,7 +418,7 @@ class HAControlPlane:
     def is_settled(self) -> bool:
         """Whether the cluster is idle: etcd and each Lease have a leader, no request is in flight, and every watch is current.
 
-        As with one control plane, a component that is paused or has crashed is not waited for.
+        As with one control plane, a component that is paused is not waited for.
         """
         # ``is_interrupted`` means that an outage has made the nodes miss a renewal of their Leases.
         if not self.kernel.is_idle or self.etcd_cluster.leader is None or self.node_leases.is_interrupted:

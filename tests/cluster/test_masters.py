@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim import ApiError, Cluster
+from kubesim import ApiError, Cluster, NotConverged
 from kubesim.apiserver.requests import Request, create, patch
 from kubesim.client.informer import Informer
 from kubesim.client.leader_election import ElectionSettings
@@ -396,9 +396,14 @@ def test_a_leader_survives_round_trips_of_under_half_its_renew_deadline(round_tr
     assert [each.elector for each in plane.candidates if each.is_leader] == (before if survives else [])
 
 
-@pytest.mark.parametrize("kind", ["pause", "crash"])
-def test_a_cluster_converges_without_its_schedulers_and_again_with_them(cluster: Cluster, kind: str) -> None:
-    cluster.run_until_converged().inject(kind, component="kube-scheduler")
+def test_a_cluster_whose_schedulers_have_all_crashed_does_not_converge(cluster: Cluster) -> None:
+    cluster.run_until_converged().inject("crash", component="kube-scheduler")
+    with pytest.raises(NotConverged):
+        cluster.run_until_converged("1m")
+
+
+def test_a_cluster_converges_with_paused_schedulers_and_again_once_they_resume(cluster: Cluster) -> None:
+    cluster.run_until_converged().inject("pause", component="kube-scheduler")
     cluster.run_for("1m").apply(deployment("web", 2))
     assert [pod["spec"].get("nodeName") for pod in cluster.run_until_converged().list("Pod")] == [None, None]
     cluster.faults.end_all()

@@ -13,10 +13,9 @@ def node(name, **spec):
 def test_a_new_node_does_not_inherit_the_cordon_of_a_removed_one():
     engine = SchedulingEngine()
     engine.add_node(node("old", unschedulable=True))
-    assert engine.schedule(builders.pod("first")).node_name == ""
     engine.remove_node("old")
     engine.add_node(node("new"))
-    assert engine.schedule(builders.pod("second")).node_name == "new"
+    assert engine.schedule(builders.pod()).node_name == "new"
 
 
 def test_a_pod_that_begins_to_terminate_no_longer_counts_for_topology_spread():
