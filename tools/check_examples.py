@@ -10,6 +10,7 @@ from pathlib import Path
 from mypy import api
 
 BLOCK = re.compile(r"^```python\n(.*?)^```", re.DOTALL | re.MULTILINE)
+FILE_BLOCK = re.compile(r'^```python title="(\w+\.py)"\n(.*?)^```', re.DOTALL | re.MULTILINE)
 FOLDER = Path(".build/examples")
 
 
@@ -29,7 +30,10 @@ def main() -> int:
     for page in [Path("README.md"), *sorted(Path("docs").rglob("*.md")), *sorted(Path("examples").rglob("*.md"))]:
         name = re.sub(r"\W", "_", str(page))
         module = FOLDER / f"{name}.py"
-        module.write_text(module_of(page.read_text(encoding="utf-8")), encoding="utf-8")
+        text = page.read_text(encoding="utf-8")
+        module.write_text(module_of(text), encoding="utf-8")
+        for file_name, code in FILE_BLOCK.findall(text):  # an untitled block may import it
+            (FOLDER / file_name).write_text(code, encoding="utf-8")
         pages[str(module)] = str(page)
     report, errors, status = api.run(list(pages))
     for module, page in pages.items():
