@@ -6,7 +6,7 @@ from kubesim import Cluster
 from kubesim.apiserver.requests import Request, patch
 from kubesim.observe.stalled_rollouts import ANOTHER_SCALING
 from kubesim.selftest.lab import job
-from kubesim.testing import ClusterMachine
+from kubesim.testing import ClusterMachine, builders
 from kubesim.testing.builders import deployment, rolling
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.specs import manifest
@@ -231,3 +231,13 @@ def test_a_deployment_has_no_pods_while_its_deleted_namespace_waits_for_another_
     cluster.run_for("20s").delete("Namespace", "team")
     assert not cluster.run_for("5m").get("Deployment", "web", "team")["status"].get("replicas")
     assert not broken(cluster.objects)
+
+
+def test_a_rebooted_node_keeps_no_volume_of_a_pod_that_was_deleted_while_it_was_off():
+    cluster = Cluster(nodes=1)
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    user = builders.pod("user", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "a"}}])
+    cluster.apply(manifest("v1", "PersistentVolumeClaim", claim), user)
+    cluster.run_for("1s").inject("fail-node", node="node-1", duration="40s")  # the Pod is still starting
+    cluster.run_for("2s").delete("Pod", "user", gracePeriodSeconds=0)
+    assert "volumesInUse" not in cluster.run_for("2m").get("Node", "node-1")["status"]

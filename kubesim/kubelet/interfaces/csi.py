@@ -126,10 +126,13 @@ class CsiPlugin:
         return f'its volume "{volume["name"]}" to be mounted'
 
     def _has_missed_removal(self, pod: Object, node_name: str) -> bool:
-        """Whether a Pod was removed while its kubelet is cut off. No later event would release a volume that is recorded for it now."""
+        """Whether a Pod was removed while its kubelet was away. No later event would release a volume that is recorded for it now."""
         agent = self._agents(node_name)
-        if agent is None or agent.connected:
+        if agent is None:
             return False
+        if agent.connected:  # after a reboot, a Pod that is gone is set up once more before it is torn down
+            worker = agent.workers.get(uid_of(pod))
+            return worker is not None and worker.state.gone
         stored = self._factory.informer("pods").objects.get(key_of(pod))
         return stored is None or uid_of(stored) != uid_of(pod)
 
