@@ -1,12 +1,15 @@
 """What ``kubesim run`` says about Jobs that have ended: the makespan and the utilisation, as ``kubesim replay`` gives them."""
 
+from typing import TYPE_CHECKING
+
 from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.job.accounting import finished_type
 from kubesim.report.units import duration, percent
-from kubesim.results import Results
-from kubesim.results.metrics import resources_of
 from kubesim.workload.hooks import is_hook
 from kubesim.workload.manifests import Manifest
+
+if TYPE_CHECKING:
+    from kubesim.results import Results
 
 
 def have_jobs_ended(cluster: Cluster, manifest: Manifest | None) -> bool:
@@ -16,8 +19,10 @@ def have_jobs_ended(cluster: Cluster, manifest: Manifest | None) -> bool:
     return has_jobs and all(map(finished_type, cluster.objects("jobs")))
 
 
-def jobs_sentence(results: Results) -> str:
+def jobs_sentence(results: "Results") -> str:
     """Return the sentence for the answer, or "" if no Pod of a Job has run to its end."""
+    from kubesim.results.metrics import resources_of  # a run without Jobs imports no tables
+
     makespan_seconds = results.metrics["makespan_seconds"]
     if makespan_seconds is None:
         return ""
