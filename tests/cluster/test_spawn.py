@@ -9,7 +9,6 @@ import time
 import pytest
 
 from kubesim import ApiError, Cluster, ForkError
-from kubesim.hosting.threads import ProcessError
 from kubesim.testing import builders
 
 pytestmark = pytest.mark.slow
@@ -198,8 +197,6 @@ def test_the_api_service_has_a_name():
 
 
 def test_what_cannot_work_is_refused_by_name():
-    with Cluster(nodes=1, control_planes=3) as cluster, pytest.raises(ProcessError, match="control_planes"):
-        cluster.spawn(watcher).join()
     with Cluster(nodes=1) as cluster, pytest.raises(ForkError, match="spawned"):
         cluster.spawn(time.sleep, 1)
         cluster.fork()

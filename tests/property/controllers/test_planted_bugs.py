@@ -58,12 +58,12 @@ BUGS = {
 # These need ``StrictMachine``, or a draw of ``races.py``. Each has a part of its message, and then the same columns under its package.
 HIDDEN_BUGS = {
     "deleted owner": (
-        "is adopted by", "ReplicaSet", 0, "ownership:ownership_actions", ' or live["metadata"].get("deletionTimestamp")', "", "controllers",
+        "be adopted by", "ReplicaSet", 0, "ownership:ownership_actions", ' or live["metadata"].get("deletionTimestamp")', "", "controllers",
     ),
     "namesake": (
         "is adopted by", "ReplicaSet", 0, "ownership:ownership_actions", 'live["metadata"]["uid"] != metadata["uid"]', "0", "controllers",
     ),
-    "unseen owner": ("its living owner", "Secret", 9, "confirm:if_gone", "else [Requeue()]", "else then()", "controllers"),
+    "unseen owner": ("is no garbage", "Secret", 9, "confirm:if_gone", "else [Requeue()]", "else then()", "controllers"),
     "unseen node": (
         "is on the existing", "Node", 0, "pod_gc:PodGarbageCollector._collect_orphaned",
         'get("nodes", "", node)', 'get("nodes", "", "other")', "controllers",
