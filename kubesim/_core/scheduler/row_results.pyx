@@ -81,7 +81,7 @@ cdef bint has_codes(values_N, index, codes_K) except -1:
     PyObject_GetBuffer(values_N, &old, PyBUF_C_CONTIGUOUS)
     PyObject_GetBuffer(index, &rows, PyBUF_STRIDES)
     PyObject_GetBuffer(codes_K, &new, PyBUF_STRIDES)
-    cdef bint is_equal = new.ndim == 1 and new.shape[0] * sizeof(int64_t) == rows.len
+    cdef bint is_equal = new.ndim == 1 and new.shape[0] * <Py_ssize_t> sizeof(int64_t) == rows.len
     for position in range(new.shape[0] if is_equal else 0):
         row = (<int64_t *> rows.buf)[position]
         if new.itemsize == 1:
