@@ -15,6 +15,7 @@ from time import monotonic, sleep
 
 import pytest
 
+from kubesim import Cluster
 from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads import ProcessError, Processes
 from kubesim.hosting.threads.current import outside_process
@@ -245,6 +246,51 @@ def test_a_process_waits_for_the_test(processes, new_lock, monkeypatch):
     with lock:
         run_for(processes, 30)
     assert waiter.join() == 30
+
+
+@pytest.mark.parametrize("new_lock", ["an earlier process's Lock", "RLock"])
+def test_a_process_waits_for_a_lock_that_the_test_took_while_none_ran(processes, new_lock, monkeypatch):
+    monkeypatch.setattr(locks, "_has_free_threads", lambda runtime: True)
+    lock = threading.RLock() if new_lock == "RLock" else processes.spawn(threading.Lock).join()
+    with lock:
+        waiter = processes.spawn(hold, lock, 0)
+        run_for(processes, 30)
+    assert waiter.join() == 30
+
+
+def test_a_thread_on_the_real_clock_may_release_a_lock_whose_holder_ends_during_the_wait(processes):
+    def send():
+        is_acquired = lock.acquire(timeout=20)
+        sleep(1)
+        is_sent.set()
+        return is_acquired, monotonic()
+
+    lock, is_sent = threading.Lock(), threading.Event()
+    first, second = processes.spawn(send), processes.spawn(send)
+    with in_real_thread(lambda: (is_sent.wait(), sleep(0.02), lock.release())):
+        assert [first.join(), second.join()] == [(True, 1), (True, 2)]
+
+
+@pytest.mark.slow
+@each_lock_type
+def test_the_clock_goes_on_after_the_timeout_if_a_holder_on_the_real_clock_waits_for_it(new_lock):
+    def hold_until_told():
+        with lock:
+            is_taken.set()
+            is_told.wait()
+
+    lock, is_taken, is_told = new_lock(), threading.Event(), threading.Event()
+    with Cluster(nodes=1) as cluster:
+        start = cluster.spawn(monotonic).join()
+        waiter = cluster.spawn(hold, lock, 0, timeout=2)
+        with in_real_thread(hold_until_told):
+            is_taken.wait()
+            try:
+                cluster.run_for("9s")
+            finally:
+                is_told.set()
+        assert waiter.join() - start == 9
+        assert "for a lock that a thread on the real clock held" in waiter.caveats()["slow-call"]
 
 
 @each_lock_type

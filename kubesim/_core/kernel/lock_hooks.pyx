@@ -94,6 +94,19 @@ cdef object call(object method, object lock, tuple arguments, dict options):
     return method(lock, *arguments) if arguments else method(lock)
 
 
+cdef object unnoted_holder(object lock):
+    """Note and return the holder of an ``RLock`` that was acquired before ``install``. Return None if the lock is free."""
+    if rlock_acquire(lock, False):
+        rlock_release(lock)
+        return None
+    after_owner = RLock.__repr__(lock).partition(" owner=")[2]  # no method tells the owner
+    holder = int(after_owner.partition(" ")[0] or 0)
+    if holder == 0:  # a thread is just acquiring it
+        return None
+    rlock_holders[address_of(lock)] = holder
+    return holder
+
+
 cdef bint needs_hook(object lock, object thread) except -1:
     """Whether the lock is taken, and its holder or the caller is a hosted thread."""
     if threads is None or (type(lock) is Lock and not is_locked(lock)):
@@ -101,7 +114,7 @@ cdef bint needs_hook(object lock, object thread) except -1:
     holder = holders_for(lock).get(address_of(lock))
     if thread is None:
         return holder is not None and type(holder) is not int
-    return holder is not None or type(lock) is Lock
+    return holder is not None or type(lock) is Lock or unnoted_holder(lock) is not None
 
 
 cdef object acquire(object lock, tuple arguments, dict options):
@@ -286,6 +299,11 @@ def install(thread_local, wait_hook, waiters):
     for method in methods:
         kubesim_set_function(method.definition, method.hook)
     kubesim_set_allocator(Lock, <void*>on_allocate)
+    # A ``Lock`` of an earlier program that is taken now counts as held by the caller, who has run the simulation since.
+    for reference in tuple(hosted_locks):
+        lock = reference()
+        if lock is not None and is_locked(lock):
+            note_holder(lock, None)
     return True
 
 
@@ -303,12 +321,12 @@ def uninstall():
 
 
 def holder_of(lock):
-    """Return the holder of a lock. It is None if the lock is free, or was acquired before ``install``."""
+    """Return the holder of a lock. It is None if the lock is free, and may be None if it was acquired before ``install``."""
     return holders_for(lock).get(address_of(lock))
 
 
 def is_taken(lock):
-    """Whether a lock is held. For an ``RLock`` that was acquired before ``install``, the answer is False."""
+    """Whether a lock is held. An ``RLock`` that was acquired before ``install`` counts once a hosted thread has asked for it."""
     return is_locked(lock) if type(lock) is Lock else address_of(lock) in rlock_holders
 
 

@@ -27,7 +27,7 @@ from kubesim.hosting.threads.clock import Clock, real_seconds
 from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.hosting.threads.patches import for_round, patched
-from kubesim.hosting.threads.thread import FOR_SIGNAL, ProcessThread, interrupt, runs_socketserver
+from kubesim.hosting.threads.thread import FOR_HOLDER, FOR_SIGNAL, ProcessThread, interrupt, runs_socketserver
 from kubesim.kernel.loop import Kernel
 
 # A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
@@ -301,8 +301,10 @@ class Runtime:
         # If the thread is still running now, it may be waiting in real time for a simulated server.
         while thread.is_running and not self.is_dead:
             if real_seconds() > self._deadline:
-                self._park_at_deadline(thread)
-                return
+                if thread.real_wait is not FOR_HOLDER or not self.adopts_threads:
+                    self._park_at_deadline(thread)
+                    return
+                self._stop_waiting_for_holder(thread)
             self.on_real_wait()
             self._serve_concurrently(thread)
             if thread.is_running and self._needs_virtual_time(thread):
@@ -322,9 +324,16 @@ class Runtime:
         """Raise Hang, unless the thread may wait for a delayed request in a way that cannot be seen, as through a file lock."""
         if not self.is_held_up() and not self.has_delayed_thread(besides=thread):
             raise Hang(thread.stack())
-        wait = f"kept running for {self._timeout:g} s of real time while a fault delayed one of its requests"
-        self.warn("slow-call", f"{self.name} {wait}, and its clock moved on meanwhile\n{thread.stack()}".rstrip())
+        self._go_on_after(f"kept running for {self._timeout:g} s of real time while a fault delayed one of its requests", thread)
         self._leave_behind(thread, is_parked=True)
+
+    def _stop_waiting_for_holder(self, thread: ProcessThread) -> None:
+        """Make a thread wait for its lock in virtual time, since the holder may itself be waiting for the simulation."""
+        self._go_on_after(f"waited for {self._timeout:g} s of real time for a lock that a thread on the real clock held", thread)
+        thread.has_waited_too_long = True
+
+    def _go_on_after(self, wait: str, thread: ProcessThread) -> None:
+        self.warn("slow-call", f"{self.name} {wait}, and its clock moved on meanwhile\n{thread.stack()}".rstrip())
         self._deadline = real_seconds() + self._timeout
 
     def _needs_virtual_time(self, thread: ProcessThread) -> bool:
@@ -362,6 +371,10 @@ class Runtime:
         thread.thread.join(EXIT_SECONDS)
         if thread in self.threads:
             self.threads.remove(thread)
+        # If it has left a lock for another thread to release, the waiters decide anew how to wait.
+        for runtime in open_runtimes:
+            if runtime is not self and any(_awaits_lock_of(each, thread) for each in runtime.threads):
+                runtime.wake()
 
     # -- termination
 
@@ -415,6 +428,10 @@ def _awaits_response(thread: ProcessThread) -> bool:
     if thread.is_running:
         return thread.is_left_behind and not thread.is_detached and thread.real_wait is not FOR_SIGNAL
     return thread.needs_server
+
+
+def _awaits_lock_of(waiter: ProcessThread, holder: ProcessThread) -> bool:
+    return waiter.awaited_lock is not None and lock_hooks.holder_of(waiter.awaited_lock) is holder.reference
 
 
 def _has_free_lock(thread: ProcessThread) -> bool:

@@ -35,6 +35,7 @@ class RealWait:
 
 
 FOR_WORKER = RealWait()  # for a thread on the real clock
+FOR_HOLDER = RealWait()  # for a lock that a thread outside all processes holds
 FOR_SIGNAL = RealWait()  # in a ``Condition``, which such a thread may notify, or another thread of the process
 
 
@@ -50,6 +51,7 @@ class ProcessThread:
         needs_server: The thread has blocked on a socket whose simulated server has not seen the request yet.
         loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
         awaited_lock: The lock for which the thread waits in virtual time, if any.
+        has_waited_too_long: Its latest wait ``FOR_HOLDER`` has used up a round's real time, and so goes on in virtual time.
         awaited_importer: The thread for whose import of a module it waits, if any.
         semaphores: Those whose ``with`` block it is in.
         awaited_semaphore: The one whose ``with`` block it is about to enter, if any.
@@ -61,7 +63,7 @@ class ProcessThread:
         self.runtime = runtime
         self.thread = thread
         self.is_running = self.is_finished = self.is_in_real_wait = self.is_detached = self.needs_server = False
-        self.is_left_behind = False
+        self.is_left_behind = self.has_waited_too_long = False
         self.real_wait: RealWait | None = None
         self.deadline_ns: int | None = None
         self.loop: Any = None

@@ -3,7 +3,7 @@
 | Holder | The waiter waits in |
 | --- | --- |
 | Another thread of the simulation's processes | Virtual time |
-| A thread on the real clock | Real time, so the virtual clock never outruns that thread |
+| A thread on the real clock | Real time, so the virtual clock does not outrun that thread; after the round's timeout, virtual time |
 | The thread that runs the simulation, or an ended one outside | Virtual time, unless a thread on the real clock may release it instead |
 | The waiter itself, or a process's thread that has ended | See ``_awaits_signal_in_virtual_time`` |
 
@@ -24,7 +24,7 @@ from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads.clock import real_seconds
 from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.hosting.threads.patches.redirect import Function, Replacement
-from kubesim.hosting.threads.thread import FOR_SIGNAL, FOR_WORKER, ProcessThread
+from kubesim.hosting.threads.thread import FOR_HOLDER, FOR_SIGNAL, FOR_WORKER, ProcessThread
 from kubesim.kernel.time import SECOND
 
 WAIT_SLICE_SECONDS = 0.1
@@ -55,6 +55,7 @@ def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -
     # A finalizer may run in a thread that has just yielded, and a forked child has no scheduler to yield to.
     if not thread.is_running or thread.runtime.pid != os.getpid():
         return NotImplemented
+    thread.has_waited_too_long = False
     return _wait_and_acquire(lock, thread, None if timeout == -1 else timeout)
 
 
@@ -85,7 +86,7 @@ def _wait_in_virtual_time(lock: Any, thread: ProcessThread, deadline_ns: int | N
 def _woken_by_release(lock: Any, thread: ProcessThread) -> Iterator[None]:
     def wake(holder: object) -> None:
         # A thread on the real clock can have held the lock only after a release that has woken the process. A second round would be random.
-        if not isinstance(holder, int) or holder == thread.runtime.driver_ident:
+        if not isinstance(holder, int) or holder == thread.runtime.driver_ident or thread.has_waited_too_long:
             thread.runtime.wake()
 
     wakers = _wakers.setdefault(id(lock), [])
@@ -105,7 +106,7 @@ def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> 
     is_signal = _hosted_holder(lock) is thread
     if is_signal:
         thread.begin_real_wait()
-    with thread.waiting(thread.real_wait or (FOR_SIGNAL if is_signal else FOR_WORKER)):
+    with thread.waiting(thread.real_wait or (FOR_SIGNAL if is_signal else FOR_HOLDER)):
         while (remaining := deadline - real_seconds()) > 0:
             if lock_hooks.acquire_in_real_time(lock, min(remaining, WAIT_SLICE_SECONDS)):
                 break
@@ -128,6 +129,8 @@ def _hosted_holder(lock: Any) -> ProcessThread | None:
 
 def _needs_virtual_time(lock: Any, waiter: ProcessThread) -> bool:
     """Whether the release of a taken lock depends on code that runs only if ``waiter`` yields to the simulation."""
+    if waiter.has_waited_too_long:
+        return True
     runtime = waiter.runtime
     thread = _hosted_holder(lock)
     if thread is not None and thread is not waiter:
