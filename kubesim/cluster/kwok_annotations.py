@@ -27,7 +27,7 @@ def unread_annotation_warnings(apiserver: ApiClient, objects: Sequence[Decoded])
     stage_specs = str([stage.get("spec") for stage in stages_of(apiserver, objects)])
     for key, each in first_by_key.items():
         if key not in stage_specs:
-            remedy = "apply kwok's Stage too, or use a kubesim.dev/ annotation, such as kubesim.dev/run-for"
+            remedy = "apply kwok's Stages too, from pod-ready on, or use a kubesim.dev/ annotation, such as kubesim.dev/run-for"
             yield each.item.warning(f"annotation {key} has no effect, since no Stage names it; {remedy}")
 
 

@@ -148,3 +148,14 @@ def test_floats_are_cut_as_in_numpy():
 def test_specs_that_share_only_their_containers_have_their_own_requests(more):
     spec = pod("a", "1")["spec"]
     assert [pod_requests(each)["cpu"] for each in (spec, spec | more, spec)] == [1000, 2000, 1000]
+
+
+def test_a_score_can_count_the_pods_that_are_nominated_to_a_node():
+    def score_node(self, pod, node):
+        return 100 - 100 * len(self.handle.nominated.on(node.name))
+
+    engine = engine_of(ScalarPlugin, [node("a"), node("b")], score_node=score_node, score_scope=Scope.CLUSTER)
+    waiting = pod("waiting", "1m")
+    for nominated, other in ("ab", "ba"):
+        engine.nominate(waiting, nominated)
+        assert engine.schedule(pod(f"to-{other}", "1m")).node_name == other
