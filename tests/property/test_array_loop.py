@@ -148,6 +148,15 @@ def test_fifo_without_score_plugins_searches_on_after_the_only_free_node():
     assert run.results.pods["node"][3:] == run.results.pods["node"][1:3]
 
 
+@pytest.mark.slow
+def test_a_sample_of_nodes_in_many_zones():
+    """The search alternates between 20 zones of 64 nodes. The jobs fill the nodes, so the last searches go round and find too few."""
+    nodes = [{"name": f"z{zone:02}", "zone": f"z{zone:02}", "count": 64, "cpu": 8, "memory_gib": 32} for zone in range(20)]
+    jobs = {"arrival": np.arange(1500) / 10, "duration": 135, "cpu": [5, 6, 7] * 500}
+    run = check_scene(Scene(jobs, nodes, options={"scheduler_config": configure_scheduler({"percentageOfNodesToScore": 10})}))
+    assert run.results.scheduler_routes.rejected
+
+
 def test_fifo_stops_after_100_years():
     nine_years = 9 * 365 * 86_400
     jobs = {"arrival": range(40), "duration": nine_years, "cpu": 8}

@@ -17,6 +17,7 @@ cdef enum:
     CACHE_BITS = 8       # the hash table of shapes has 2^8 entries
     INDEXED_MIN = 257    # a run with fewer nodes or Pods gets no index
     CHANGES_MAX_SHARE = 16  # updating the totals of one row in this many costs more than scoring all rows
+    STRETCH_PIECES_MAX = 16  # with more pieces in the average stretch, a sample is taken faster from the totals of all rows
 
 
 cdef struct BlockStamp:  # when a sample has last scored a block
@@ -55,6 +56,7 @@ cdef class Chooser:
     cdef uint64_t *scratch_B    # another set of rows, for use within one method
     cdef Py_ssize_t next_start  # where in the search order the next sample begins
     cdef bint samples           # whether a sample has fewer rows than the cluster
+    cdef bint is_scattered      # whether the search order jumps between so many blocks that a sample reaches most of them
     cdef ScoreIndex index       # None until ``prepare``, and in a small run. ``scores.index`` is the same if it can serve the run
     cdef Py_ssize_t assumed_row_count  # the size of the cluster, by which the run decides about the index; 0 if it has few Pods
 
@@ -67,6 +69,7 @@ cdef class Chooser:
         self.rows_B = <uint64_t *> memory.zeroed(2 * set_bytes(nodes.block_count))
         self.scratch_B = self.rows_B + nodes.block_count
         self.samples = self.plan.sample_size < self.plan.row_count
+        self.is_scattered = self.samples and self.plan.piece_blocks.shape[0] > STRETCH_PIECES_MAX * nodes.block_count
         self.assumed_row_count = self.plan.row_count if view.pod_count >= INDEXED_MIN else 0
         if nodes.block_count > 1:
             self.caches = <Cache *> memory.zeroed(sizeof(Cache) << CACHE_BITS)
@@ -252,6 +255,8 @@ cdef class Chooser:
         cdef Py_ssize_t missing = self.plan.sample_size
         cdef Py_ssize_t unsearched = row_count
         cdef Py_ssize_t start, end, stretch, stretch_end, fitting_count
+        if self.is_scattered:
+            return self.sample_from_all(shape)
         clear_rows(self.rows_B, self.nodes.block_count)
         while missing and unsearched:
             start = self.next_start
@@ -267,6 +272,19 @@ cdef class Chooser:
             unsearched -= end - start
             self.next_start = end if end < row_count else 0
         return missing < self.plan.sample_size
+
+    cdef bint sample_from_all(self, const Shape *shape) noexcept nogil:
+        """As ``take_sample``, but score all rows first. With dozens of zones, a piece has only a row or two, and pieces save nothing."""
+        cdef Py_ssize_t missing = self.plan.sample_size
+        if not self.score_all(shape):
+            return False
+        memcpy(self.scratch_B, self.rows_B, set_bytes(self.nodes.block_count))
+        clear_rows(self.rows_B, self.nodes.block_count)
+        cdef Py_ssize_t end = self.add_positions(self.next_start, self.plan.row_count, &missing)
+        if missing:
+            end = self.add_positions(0, self.next_start, &missing)
+        self.next_start = end if end < self.plan.row_count else 0
+        return True
 
     cdef inline Py_ssize_t filter_stretch(self, const Shape *shape, Py_ssize_t stretch) noexcept nogil:
         """Write the rows of a stretch on which a Pod fits to their blocks of ``scratch_B``, and return their number."""
@@ -305,7 +323,7 @@ cdef class Chooser:
             self.rows_B[block] |= self.scratch_B[block]
 
     cdef inline Py_ssize_t add_positions(self, Py_ssize_t start, Py_ssize_t end, Py_ssize_t *missing) noexcept nogil:
-        """Add those in a range of positions, and count ``missing`` down. Return the position after the last one that was needed."""
+        """Add the rows of ``scratch_B`` in a range of positions to the sample, until none is ``missing``. Return the next position."""
         cdef const int64_t *search_order = &self.plan.search_order[0]
         cdef const uint64_t *fitting_B = self.scratch_B
         cdef uint64_t *sample_B = self.rows_B
