@@ -33,7 +33,7 @@ The general loop has none of these, so that it can check them:
 - ``lone_events.pxi``: if no other event meets them, the six instants above take three calls, without the list of events.
 - ``arrival_order.pxi``: ``queue="fifo"`` needs no batch queue for single Pods of one priority.
 - ``scores.pxi`` keeps its query from one Pod to the next.
-- ``score_index.pyx``, a module of its own: on a large cluster, only the nodes that can win are scored.
+- ``score_index.pyx``, a module of its own: on a large cluster, only the nodes that can win are scored. ``ladders.pxd`` keeps them sorted.
 
 The files
 ---------

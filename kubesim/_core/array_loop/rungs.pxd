@@ -1,7 +1,8 @@
-# The storage of score_index.pyx. A *rung* has a copy of some nodes' usage, in the arrays that the scheduler's score kernel reads.
+# Store a *rung*: a group of nodes with similar scores (ladders.pxd). It has a copy of their usage in contiguous arrays, so that the
+# scheduler's vectorized loop, the *kernel*, can score just these nodes.
 #
 # A node's position in those arrays is its *slot*, and its index in the cluster is its *row*. The slots have no order and no gaps: if a rung
-# has the rows [7, 3, 9, 4], and row 3 leaves, it has [7, 4, 9]. A rung starts as zeros, and its owner frees ``used``.
+# has the rows [7, 3, 9, 4], and row 3 leaves, it has [7, 4, 9]. A zeroed struct is an empty rung. The owner must free ``used``.
 from cpython.mem cimport PyMem_RawCalloc, PyMem_RawFree
 from libc.stdint cimport int32_t
 from libc.string cimport memcpy, memset
@@ -9,19 +10,19 @@ from libc.string cimport memcpy, memset
 from kubesim._core.scheduler.kernels cimport NO_ROOM, Amounts
 
 cdef enum:
-    CHECKED_MAX = 4  # a rung knows the least usage of this many resources
-    SLOTS_MIN = 16   # a multiple of the kernel's GROUP_ROWS
+    BOUNDED_RESOURCES = 4  # a rung keeps ``least_used`` for only the first resources, up to this many
+    SLOTS_MIN = 16         # the smallest capacity; a multiple of the kernel's GROUP_ROWS
 
 
 cdef struct Rung:
-    double *used    # by resource and slot; the start of the rung's one allocation
-    float *free     # likewise
-    int32_t *base   # as ``Query.base``. The unused slots have NO_ROOM, so no Pod fits there
-    int32_t *rows
+    double *used    # indexed by ``resource * capacity + slot``. All four arrays are in one allocation, which begins here
+    float *free     # the copy of ``Usage.free``, indexed likewise
+    int32_t *base   # each slot's balance without a new Pod. The unused slots have NO_ROOM, so that no Pod fits there
+    int32_t *rows   # each slot's row
     int32_t count
     int32_t capacity
-    bint has_lost_node              # whether a node has left since ``least_used`` was exact
-    double least_used[CHECKED_MAX]  # by resource, no node here uses less
+    bint has_lost_node                    # whether a node has left, so that ``least_used`` may be too low
+    double least_used[BOUNDED_RESOURCES]  # for each resource, a lower bound of the usage of these nodes
 
 
 cdef inline int32_t append_node(
@@ -37,7 +38,7 @@ cdef inline int32_t append_node(
         used = amounts_R[resource].real.used[row]
         rung.used[resource * rung.capacity + slot] = used
         rung.free[resource * rung.capacity + slot] = amounts_R[resource].real.free[row]
-        if resource < CHECKED_MAX:
+        if resource < BOUNDED_RESOURCES:
             rung.least_used[resource] = min(rung.least_used[resource], used) if slot else used
     rung.base[slot] = base
     rung.rows[slot] = row
@@ -58,7 +59,7 @@ cdef inline int remove_slot(Rung *rung, Py_ssize_t slot, Py_ssize_t resource_cou
     rung.base[last] = NO_ROOM
     rung.count = last
     rung.has_lost_node = True
-    # As a cluster fills, most nodes pass through most rungs, so a rung must give its memory back.
+    # As a cluster fills, most nodes pass through most rungs, so memory would grow far if rungs never shrank.
     if rung.capacity > SLOTS_MIN and 4 * rung.count < rung.capacity:
         resize_rung(rung, rung.capacity // 2, resource_count)
 
@@ -76,7 +77,7 @@ cdef inline int resize_rung(Rung *rung, Py_ssize_t capacity, Py_ssize_t resource
     rung.free = <float *> (used + cell_count)
     rung.base = <int32_t *> (rung.free + cell_count)
     rung.rows = rung.base + capacity
-    memset(rung.base, NO_ROOM, capacity * sizeof(int32_t))  # -1 in every byte
+    memset(rung.base, NO_ROOM, capacity * sizeof(int32_t))  # works since NO_ROOM is -1, which has four equal bytes
     if old.used == NULL:
         return 0
     for resource in range(resource_count):
@@ -88,11 +89,11 @@ cdef inline int resize_rung(Rung *rung, Py_ssize_t capacity, Py_ssize_t resource
 
 
 cdef inline void find_least_used(Rung *rung, Py_ssize_t resource_count) noexcept nogil:
-    """Make ``least_used`` exact again, on a rung that has a node."""
+    """Set ``least_used`` to the exact minima. The rung must have a node."""
     cdef Py_ssize_t resource
     cdef const double *used_by_slot
     cdef double used, least
-    for resource in range(min(resource_count, <Py_ssize_t> CHECKED_MAX)):
+    for resource in range(min(resource_count, <Py_ssize_t> BOUNDED_RESOURCES)):
         used_by_slot = rung.used + resource * rung.capacity
         least = used_by_slot[0]
         for used in used_by_slot[1 : rung.count]:
