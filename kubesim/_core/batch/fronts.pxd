@@ -1,17 +1,20 @@
-# A *Pareto front* of the free amounts of some nodes, for the batch queue. The caller owns its memory.
+# A *Pareto front* summarises the free amounts of many nodes, so that the batch queue can rule out a Pod without testing each node.
 #
 # For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the front has the *points* (4, 8) and (2, 16): those that no other node
-# equals or exceeds in every resource. A Pod can fit on a node only if it fits within a point. Array suffixes: F points, R resources.
+# equals or exceeds in every resource. A Pod can fit on a node only if its request is *within* a point: no larger in any resource.
+# So this front rules out a request of (3, 12).
+#
+# The caller owns the memory of the points. Array suffixes: F points, R resources.
 from libc.stdint cimport int64_t
 
 cdef enum:
-    POINTS_MAX = 32  # further points are merged into the last, which only makes the bound looser
+    POINTS_MAX = 32  # a further point is merged with the last, by their maxima. The front then rules out fewer Pods, but none wrongly
 
 
 cdef struct Front:
-    int64_t *points_FR  # has room for POINTS_MAX
+    int64_t *points_FR  # allocated for POINTS_MAX points
     Py_ssize_t point_count
-    Py_ssize_t width    # the length of a point
+    Py_ssize_t width    # the number of resources in a point
 
 
 cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssize_t width) noexcept:
@@ -31,8 +34,10 @@ cdef inline bint is_within_front(const Front *front, const int64_t *amounts_R) n
 
 
 cdef inline void add_point(Front *front, const int64_t *new) noexcept:
-    """Add a point that lies outside the front, and drop the points that lie within it."""
-    cdef Py_ssize_t position, column, kept_count = 0, width = front.width
+    """Add a point that is within no other point, and drop the points that are within the new one."""
+    cdef Py_ssize_t position, column
+    cdef Py_ssize_t kept_count = 0
+    cdef Py_ssize_t width = front.width
     cdef int64_t *point
     for position in range(front.point_count):
         point = front.points_FR + position * width

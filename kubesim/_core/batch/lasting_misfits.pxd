@@ -1,5 +1,5 @@
-# Declarations for lasting_misfits.pyx, which keeps the jobs that have not fitted from one plan of a suspending queue to the next.
-# Array suffixes: J jobs, N nodes, R resources, Q misfits, G gained rows.
+# Declarations for lasting_misfits.pyx, which explains the terms. A *misfit* is a waiting job that did not fit in the queue's last plan.
+# Array suffixes: J jobs, N nodes, R resources, Q misfits, G gained rows (the nodes that may have more room since that plan).
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -12,19 +12,19 @@ from kubesim._core.batch.residents cimport ResidentIndex
 cdef class LastingMisfits:
     cdef NodeResources resources
     cdef ResidentIndex index
-    cdef Py_ssize_t width       # R
+    cdef Py_ssize_t width       # the number of resources
 
     cdef Ranked *rank_Q         # the misfits, in the queue's order
-    cdef int64_t *request_QR    # what a Pod of each requests
+    cdef int64_t *request_QR    # the request of one Pod of each
     cdef Py_ssize_t count, capacity
     cdef Py_ssize_t cursor      # the present plan has passed the misfits before this position
-    cdef uint8_t *is_member_J
+    cdef uint8_t *is_member_J   # whether each job is a misfit
 
     cdef int32_t *row_G         # the rows that may have more room than in the last plan, in no order
     cdef Py_ssize_t gained_count
     cdef uint8_t *is_gained_N
-    cdef int64_t *room_GR       # upper bounds of their room for the rest of the present plan; never negative
-    cdef int64_t *most_room_R   # the elementwise maximum of those
+    cdef int64_t *room_GR       # the cached room of each: an upper bound for the rest of the present plan, and never negative
+    cdef int64_t *most_room_R   # for each resource, the maximum of ``room_GR``
 
     cdef void note_gain(self, Py_ssize_t row) noexcept
     cdef void end_plan(self) noexcept

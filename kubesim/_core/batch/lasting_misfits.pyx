@@ -1,15 +1,20 @@
-"""``LastingMisfits``: the waiting jobs that have found no room in the last plan, and the few nodes on which they may find some now.
+"""Keep the waiting jobs that did not fit, so that a batch queue tests them again only on the nodes that have gained room.
 
-The *room* of a node for a job is what the jobs ahead of it in the queue's order leave there. A *misfit* is a job that has too little on
-every node. If no running job falls back in the order, a node's room grows only when a Pod leaves it. Such a node is a *gained row*.
+A queue that suspends jobs makes a *plan* for each decision: one pass over the jobs in the queue's order (sparse_plan.pyx). A node's *room*
+for a job is what the jobs ahead of it leave free there, since the jobs behind it can be suspended. A *misfit* is a waiting job that does
+not find enough room. As long as no running job falls back in the order, a node's room grows only when a Pod leaves it, or when a start that
+was planned there happens elsewhere. Such a node is a *gained row*; a *row* is the index of a node.
 
-For example, 5,000 jobs wait, and a Pod leaves node 7. The next plan compares their requests with that node alone. The first of them has 10
-cores of room there, and asks for 12. The second asks for 9, so the plan starts it. The third asks for 6, which is within those 10 cores,
-so the room is read again, and is now 1 core. That rules out each later job with a single comparison.
+For example, 5,000 jobs wait, and a Pod leaves node 7. The next plan compares their requests with that node alone:
 
-Within one plan, a later job never has more room than an earlier one. So the room that was last read stays an upper bound.
+1. The first job has 10 cores of room there, but requests 12.
+2. The second requests 9, so the plan starts it.
+3. The third requests 6. That is within the cached 10 cores, so the room is read again, and is now 1 core.
+4. A single comparison with that 1 core rules out each later job.
 
-Array suffixes: J jobs, N nodes, R resources, C columns of a node, Q misfits, G gained rows.
+Within one plan, a later job never has more room than an earlier one. So the cached room stays an upper bound.
+
+Array suffixes: J jobs, P Pods, N nodes, M sets of allowed nodes, R resources, C columns of a node, Q misfits, G gained rows.
 """
 
 cimport cython
@@ -24,7 +29,7 @@ from kubesim._core.batch.order cimport precedes
 
 @cython.final
 cdef class LastingMisfits:
-    """A sorted list through which each plan moves a cursor. The caller reports each row whose room may have grown."""
+    """The misfits in the queue's order. Each plan moves a cursor through them. The caller reports each gained row to ``note_gain``."""
 
     def __init__(self, ResidentIndex index not None):
         self.index = index
@@ -46,7 +51,7 @@ cdef class LastingMisfits:
         PyMem_Free(self.most_room_R)
 
     cdef void note_gain(self, Py_ssize_t row) noexcept:
-        """Record that a node may have more room than in the last plan. It is read when a misfit is first compared with it."""
+        """Record that a node may have more room than in the last plan. Its room counts as unlimited until it is first read."""
         cdef Py_ssize_t resource
         if self.is_gained_N[row]:
             return
@@ -58,7 +63,7 @@ cdef class LastingMisfits:
         self.gained_count += 1
 
     cdef void end_plan(self) noexcept:
-        """Forget the gained rows, since each misfit has been compared with them, and put the cursor back to the front."""
+        """Clear the gained rows, since each misfit has been compared with them, and move the cursor back to the first misfit."""
         cdef Py_ssize_t row
         for row in self.row_G[: self.gained_count]:
             self.is_gained_N[row] = False
@@ -79,7 +84,7 @@ cdef class LastingMisfits:
         return False
 
     cdef int insert(self, Ranked rank) except -1:
-        """Add a job just before the cursor, which must be its place in the order."""
+        """Insert a job at the cursor, which must be its place in the order, and move the cursor past it."""
         cdef size_t request_bytes = self.width * sizeof(int64_t)
         if self.count == self.capacity:
             self.rank_Q = <Ranked *> reallocate(self.rank_Q, (2 * self.capacity + 16) * sizeof(Ranked))
@@ -108,7 +113,7 @@ cdef class LastingMisfits:
 
 
 cdef inline void move_tail(LastingMisfits self, Py_ssize_t source, Py_ssize_t target) noexcept:
-    """Move the misfits from the position ``source`` on, so that they begin at ``target``."""
+    """Shift the misfits from position ``source`` to the end, so that they begin at ``target``."""
     cdef Py_ssize_t tail_count = self.count - source
     memmove(self.rank_Q + target, self.rank_Q + source, tail_count * sizeof(Ranked))
     memmove(self.request_QR + target * self.width, self.request_QR + source * self.width, tail_count * self.width * sizeof(int64_t))
@@ -117,7 +122,9 @@ cdef inline void move_tail(LastingMisfits self, Py_ssize_t source, Py_ssize_t ta
 
 cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *rank) noexcept:
     """Return the first position from the cursor on whose misfit does not precede a rank, by binary search."""
-    cdef Py_ssize_t middle, low = self.cursor, high = self.count
+    cdef Py_ssize_t middle
+    cdef Py_ssize_t low = self.cursor
+    cdef Py_ssize_t high = self.count
     while low < high:
         middle = (low + high) // 2
         if precedes(&self.rank_Q[middle], rank):
@@ -129,7 +136,8 @@ cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *rank) noex
 
 cdef Py_ssize_t next_within_most_room(LastingMisfits self, Py_ssize_t end) noexcept:
     """Return the first position from the cursor on whose request is within ``most_room_R``, or ``end``."""
-    cdef Py_ssize_t position, width = self.width
+    cdef Py_ssize_t position
+    cdef Py_ssize_t width = self.width
     cdef const int64_t *most_R = self.most_room_R
     cdef const int64_t *request_R = self.request_QR + self.cursor * width
     cdef int64_t most_first = most_R[0]  # most misfits fail on the first resource, so that is tested without an inner loop
@@ -141,7 +149,7 @@ cdef Py_ssize_t next_within_most_room(LastingMisfits self, Py_ssize_t end) noexc
 
 
 cdef bint has_gained_room(LastingMisfits self) except -1:
-    """Return whether a gained row has the amounts for one Pod of the misfit at the cursor."""
+    """Return whether a gained row has room for one Pod of the misfit at the cursor."""
     cdef const Ranked *rank = &self.rank_Q[self.cursor]
     cdef const int64_t *request_R = self.request_QR + self.cursor * self.width
     cdef int64_t *room_R
@@ -149,6 +157,7 @@ cdef bint has_gained_room(LastingMisfits self) except -1:
     cdef bint has_read = False
     for gained in range(self.gained_count):
         room_R = self.room_GR + gained * self.width
+        # The cached room is an upper bound, so the real room is read only if the request is within that.
         if is_within(request_R, room_R, self.width) and is_allowed(self, rank.job, self.row_G[gained]):
             read_room(self, room_R, self.row_G[gained], rank)
             has_read = True
@@ -164,10 +173,11 @@ cdef inline bint is_allowed(LastingMisfits self, Py_ssize_t job, Py_ssize_t row)
 
 
 cdef inline int read_room(LastingMisfits self, int64_t *room_R, Py_ssize_t row, const Ranked *rank) except -1:
+    """Write a node's room for the job of this rank to ``room_R``."""
     cdef const int64_t *room_C = self.index.room_for(row, rank)
     cdef Py_ssize_t resource
     for resource in range(self.width):
-        room_R[resource] = max(room_C[resource], 0)  # an overdrawn resource does not matter to a Pod that requests none of it
+        room_R[resource] = max(room_C[resource], 0)  # a negative amount must not rule out a Pod that requests none of it
     return 0
 
 
