@@ -87,3 +87,18 @@ def test_a_new_namespace_keeps_its_objects_while_the_cache_has_its_deleted_names
 
     cluster.apply(builders.namespace("team"), manifest("v1", "Secret", None, "new", metadata={"namespace": "team"}))
     assert cluster.run_for("5m").list("Secret", "team")
+
+
+def test_a_cron_job_lists_a_job_only_in_its_retry_if_the_response_was_lost():
+    """One sync finds the first Job finished and starts the second. So it writes the status although its create has failed."""
+    machine = StrictMachine()
+    with machine.cluster as cluster:
+        expose_to_api_faults(cluster)
+        machine.checks.allow_lost_responses()
+        pod = builders.pod("job", restartPolicy="Never")
+        template = {"metadata": {"annotations": {"kubesim.dev/run-for": "90s"}}, "spec": pod["spec"]}
+        spec = {"schedule": "* * * * *", "concurrencyPolicy": "Forbid", "jobTemplate": {"spec": {"template": template}}}
+        cluster.apply(manifest("batch/v1", "CronJob", spec, "a"))
+        cluster.run_for("90s").inject("lost-answer", resource="jobs", verbs=["create"], times=1)
+        [active] = cluster.run_for("80s").get("CronJob", "a")["status"]["active"]
+        assert active["name"] == cluster.list("Job")[1]["metadata"]["name"]

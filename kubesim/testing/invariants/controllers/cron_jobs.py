@@ -80,7 +80,8 @@ def _starts_on_time(state: State, cron_job: Object, job: Object) -> Problems:
 @checks.at_write(rules.SCHEDULES, "status")
 def _remembers_its_jobs(state: State, write: Write) -> Problems:
     """A status lists each running Job, records the time of a new Job, and never sets a time back."""
-    started = [each.new for each in state.earlier if each.action == "create"]
+    # As upstream, the controller also writes the status after a create whose response was lost, and lists that Job only in its retry.
+    started = [each.new for each in state.earlier if each.action == "create" and state.gets_responses]
     for job in (*_running(state, write.old), *started):
         if job not in _running(state, write.new) and not meta.is_terminating(job):
             yield f"does not list {describe(job)} as active"
