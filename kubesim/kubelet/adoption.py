@@ -103,7 +103,10 @@ class AdoptingAgent(NodeAgent):
 
     def _adopt_listed_images(self) -> None:
         self._has_exact_images = self._is_simulated  # whether a simulated kubelet has written the whole list
-        for image in self.node["status"].get("images", ()):
+        listed = self.node["status"].get("images", ())
+        if listed:
+            self.status.adopt_images(listed)
+        for image in listed:
             if image.get("names"):
                 name = image_name_of(image) if self._is_simulated else None
                 if name is None:

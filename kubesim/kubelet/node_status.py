@@ -148,6 +148,10 @@ class NodeStatus:
         elif volumes_in_use is not None and volumes_in_use != stored.get("volumesInUse", []):
             self.volumes_changed(volumes_in_use)  # a patch leaves the conditions and images of a client as they are
 
+    def adopt_images(self, images: Sequence[Object]) -> None:
+        """Count the images of a loaded Node as reported, so that the removal of all of them is a change too."""
+        self._images = images
+
     def conditions_changed(self, types: Sequence[str]) -> None:
         """Write the conditions of these types now."""
 

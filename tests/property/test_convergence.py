@@ -298,6 +298,12 @@ def test_the_status_of_a_node_is_stored_after_any_failed_write_restart_or_load(s
     check_steps(partial(node_histories.check_node_history, options), steps)
 
 
+@pytest.mark.slow
+def test_a_loaded_node_that_removes_its_last_image_lists_none():
+    steps = [["12s", ["add_pod", "small", "plain"]], ["12s", ["reload"]], ["4s", ["inject", "disk-pressure", "80s"]]]
+    node_histories.check_node_history({"watch_latency": "1ms", "is_json": False, "images_max": 1}, steps)
+
+
 def checked_cluster(seed, nodes=NODE_COUNT):
     """Return a cluster in which each write is checked, as in the machines."""
     machine = StrictMachine()
