@@ -64,6 +64,10 @@ def test_other_pods_give_no_warning(scenario):
     assert not without_runs(scenario).warnings
 
 
+def test_an_ignored_pod_gives_no_warning():
+    assert not without_runs(story(deploying(web(MOUNT))), ignore="Pod").warnings
+
+
 def spawning(page_of):
     """A scenario whose spawned controller makes a ConfigMap for each Site."""
 

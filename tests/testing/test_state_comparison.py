@@ -6,6 +6,7 @@ import pytest
 
 from kubesim.testing.exploration import causes
 from kubesim.testing.exploration.exemptions.edits import CLAIM_SIZE, is_larger_claim
+from kubesim.testing.exploration.exemptions.generated import GeneratedValues
 from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.frameworks import KopfObserver
@@ -102,7 +103,31 @@ def test_each_mode_has_its_own_exemptions(expected, found, reporting_modes):
     assert {mode for mode in Mode if compare(config_map(**expected), config_map(**found), mode)} == {*reporting_modes}
 
 
-@pytest.mark.parametrize(("ready", "is_wrong"), [(True, True), ("True", True), ("NotTrue", False)])
+@pytest.mark.parametrize(("ready", "is_wrong"), [(True, True), ("True", True), ("True (1/1)", True), ("Unknown", False)])
 def test_only_a_true_readiness_has_to_come_back_after_a_repair(ready, is_wrong):
     states = config_map(status={"ready": ready}), config_map(status={"ready": False})
     assert bool(compare(*states, Mode.ACTOR, child_name="Secret key", first_child=make("Secret", "key"))) == is_wrong
+
+
+@pytest.mark.parametrize(
+    ("source", "copy", "is_checked"),
+    [("{}", "a\n{}", True), ('"{}"', "db://u:{}@host", True), ("{}'", 'password = "{}\'"', False)],
+    ids=["second line", "quoted source", "escaped in the copy"],
+)
+def test_a_copy_of_a_password_is_sought_in_the_literals(source, copy, is_checked):
+    def state(password, copied):
+        return config_map(data={"source": source.format(password), "copy": copy.format(copied)})
+
+    reference = state("abcdefg", "abcdefg")
+    generated = GeneratedValues(reference, [state("hijklmn", "hijklmn")])
+    assert bool(generated.differences(reference, state("opqrstu", "abcdefg"))) == is_checked
+
+
+@pytest.mark.parametrize(("text", "is_exempt"), [("hosts: {}", True), ("hosts:\n{}", False)])
+def test_a_node_is_sought_in_the_literals(text, is_exempt):
+    """A field that is not exempt here differs between the variations, and so counts as generated."""
+    pod_uid = "u"
+    expected, found = (config_map(data={"a": text.format(node)}) for node in ("node-1", "node-2"))
+    for state, node in ((expected, "node-1"), (found, "node-2")):
+        state.trace.scheduled = {pod_uid: node}
+    assert (not compare(expected, found, Mode.PLAIN)) == is_exempt

@@ -12,7 +12,7 @@ from itertools import pairwise
 from kubesim.hosting.cluster.handler_calls import HandlerCalls
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.normalizer import TIME_LIKE
+from kubesim.testing.exploration.normalizer import TIME_LIKE, as_literals
 from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.testing.search.difference import Difference
 
@@ -35,7 +35,7 @@ def likely_cause(differences: Sequence[Difference], is_deterministic: bool, is_r
         is_reordered: Whether the runs made the same writes in another order.
     """
     changes = (field for each in differences for field in each.fields)
-    fields = [(" ".join(map(str, old)), " ".join(map(str, new))) for _, old, new in changes]  # the two values of each field that differs
+    fields = [(as_literals(old), as_literals(new)) for _, old, new in changes]  # the two values of each field that differs
     if is_reordered and not differences:
         return ORDER
     if not fields:
@@ -79,7 +79,7 @@ def timer_cost(calls: HandlerCalls | None) -> str:
 
 
 def _words(value: str) -> list[str]:
-    """Return the runs of letters and digits in a value. A line break that is escaped, as in JSON, separates words too."""
+    """Return the runs of letters and digits in a value. An escaped line break separates words too."""
     return re.findall(r"[^\W_]+", value.replace("\\n", " "))
 
 

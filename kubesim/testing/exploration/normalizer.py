@@ -6,7 +6,7 @@ wherever it occurs. The ``Trace`` tells which names were generated, and which Po
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -160,6 +160,23 @@ class Normalizer:
         if value in self._trace.creations:
             return DELETED_UID
         return ADDRESS if value in self._addresses else value
+
+
+def path_matches(pattern: str, path: str) -> bool:
+    """Whether two paths are equal, if each ``ANY_ENTRY`` in ``pattern`` stands for any entry of its list."""
+    if ANY_ENTRY not in pattern:
+        return pattern == path
+    literal_parts = map(re.escape, pattern.split(ANY_ENTRY))
+    return re.fullmatch(r"\[[^]]*\]".join(literal_parts), path) is not None
+
+
+def as_literals(values: Iterable[object]) -> str:
+    """Join values as Python literals, for the rules that search them for words.
+
+    Line breaks and quotes are escaped, so a rule misses a word at the start of a second line. Finding it would change the verdicts of
+    existing tests.
+    """
+    return ", ".join(map(repr, values))
 
 
 @lru_cache(maxsize=8)

@@ -54,8 +54,9 @@ def find_stuck_pods(states: Sequence[State], trace: Trace) -> Iterator[Finding]:
     provided = {(resource, meta.key_of(obj), key) for resource, obj in versions for key in ("", *_data_keys(obj))}
     own_uids = {each.uid for each in trace.controller_creations}
     for state in states:
-        pods = (pod for pod in state.objects["pods"] if meta.phase_of(pod) == "Pending" and _descends_from(own_uids, pod, state))
-        for pod in pods:
+        pending = (pod for pod in state.objects["pods"] if meta.phase_of(pod) == "Pending" and not state.ignore.ignores_object(pod))
+        own_pods = (pod for pod in pending if _descends_from(own_uids, pod, state))
+        for pod in own_pods:
             for resource, name, key in _needs_of(pod):
                 if (resource, name, key) not in provided:
                     kind = MOUNTED_KINDS[resource]

@@ -14,7 +14,7 @@ SYMPTOMS_MAX = 3
 # The *main field* of a path is its beginning, up to the first name that is not a wrapper such as "spec" or "template". For example, that
 # of ``spec.template.spec.containers.env.value`` is ``spec.template.spec.containers.env``.
 _MAIN_FIELD = re.compile(r"(?:(?:spec|metadata|template|jobTemplate|containers|initContainers)\.)*[^.]+")
-LIST_KEY = re.compile(r"\[[^]]*\]")  # the "[main]" in ``containers[main].image``
+_LIST_KEY = re.compile(r"\[[^]]*\]")  # the "[main]" in ``containers[main].image``
 
 
 def places_of(differences: Sequence[Difference], written_kinds: Container[str]) -> list[Place]:
@@ -37,7 +37,7 @@ def edit_places(differences: Sequence[Difference], written_kinds: Container[str]
         entry = path.partition("].")[0] + "]"  # the path of the first list entry, such as ``spec.containers[main]``
         # A container that only one run has differs in every field, even its name. Such an entry counts as one field.
         is_whole_entry = (obj, f"{entry}.name") in all_places
-        main_field = _MAIN_FIELD.match(LIST_KEY.sub("", entry if is_whole_entry else path))
+        main_field = _MAIN_FIELD.match(_LIST_KEY.sub("", entry if is_whole_entry else path))
         places.append((obj.partition("/")[0], main_field[0] if main_field else ""))
     return places
 
@@ -75,4 +75,4 @@ def _symptom(difference: Difference) -> str:
     if not difference.fields:
         return f"{difference.kind}-{_count_problem(difference)}"
     path = min((path for path, _, _ in difference.fields), key=lambda path: path.startswith("metadata"))  # prefer a field outside metadata
-    return ".".join([difference.kind, *LIST_KEY.sub("", path).split(".")[:2]])
+    return ".".join([difference.kind, *_LIST_KEY.sub("", path).split(".")[:2]])

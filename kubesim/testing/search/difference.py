@@ -1,7 +1,7 @@
 """How the objects of two ``explore`` runs differ, and how a report prints that. No verdict depends on the printed form."""
 
 import re
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from posixpath import commonprefix
 from typing import Any, NamedTuple, Self
@@ -74,10 +74,6 @@ class Difference(NamedTuple):
         fields = [FieldChange(path, found, expected) for path, expected, found in self.fields]
         return self._replace(expected=self.found, found=self.expected, fields=fields)
 
-    def only(self, paths: Container[str]) -> Self:
-        """Return the difference without its other fields."""
-        return self._replace(fields=[each for each in self.fields if each[0] in paths])
-
     def printed(self) -> "PrintedDifference":
         """Return the difference as a report has it."""
         fields: list[Any] = [(path, _printed(expected), _printed(found)) for path, expected, found in self.fields]
@@ -110,16 +106,32 @@ class PrintedDifference(Difference):
         return "\n".join([f"{self.name}:", *lines, *more])
 
 
+def only_where(differences: Sequence[Difference], is_wanted: Callable[[Difference, str], bool]) -> list[Difference]:
+    """Keep the paths for which ``is_wanted(difference, path)`` holds, and the differences that still have one."""
+    remaining = []
+    for difference in differences:
+        wanted_paths = {path for path in difference.paths if is_wanted(difference, path)}
+        if wanted_paths:
+            fields = [field for field in difference.fields if field[0] in wanted_paths]
+            remaining.append(difference._replace(fields=fields))
+    return remaining
+
+
 def shared(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
     """Return what differs in the same objects and fields in ``others`` too."""
-    places = {(each.name, path) for each in others for path in each.paths}
-    return [each.only(paths) for each in differences if (paths := {path for path in each.paths if (each.name, path) in places})]
+    other_places = _places(others)
+    return only_where(differences, lambda difference, path: (difference.name, path) in other_places)
 
 
 def beyond(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
     """Return the differences without the objects and fields that are in ``others``."""
-    other_paths = {each.name: each.paths for each in others}
-    return [each.only(paths) for each in differences if (paths := each.paths - other_paths.get(each.name, set()))]
+    other_places = _places(others)
+    return only_where(differences, lambda difference, path: (difference.name, path) not in other_places)
+
+
+def _places(differences: Sequence[Difference]) -> set[tuple[str, str]]:
+    """Return the name of the object and the path of each field that differs."""
+    return {(each.name, path) for each in differences for path in each.paths}
 
 
 def _printed(values: Values) -> str | None:

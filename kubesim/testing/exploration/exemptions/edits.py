@@ -3,11 +3,10 @@
 import re
 
 from kubesim.api import meta, quantity
-from kubesim.api.field_paths import flatten
 from kubesim.testing.exploration.exemptions.comparison import Comparison
-from kubesim.testing.exploration.normalizer import ANY_ENTRY
-from kubesim.testing.exploration.symptoms import LIST_KEY
-from kubesim.testing.search.difference import Difference, FieldChange, shared
+from kubesim.testing.exploration.normalizer import as_literals, path_matches
+from kubesim.testing.search.difference import Difference, FieldChange, only_where, shared
+from kubesim.types import Object
 
 KEPT_KINDS = ("PersistentVolumeClaim", "PersistentVolume", "ControllerRevision")
 CLAIM_SIZE = "spec.resources.requests.storage"
@@ -57,18 +56,21 @@ def is_no_leak(difference: Difference, comparison: Comparison) -> bool:
 
 
 def without_newly_generated(differences: list[Difference], comparison: Comparison) -> list[Difference]:
-    """Keep what the variations of the new cluster confirm. Those take a run, so skip them unless a random value could be the cause."""
-    if comparison.new_variations is None:
-        return differences
-    body_text = "\n".join(f"{path} {value}" for path, value in flatten(comparison.new_body))
-    expected_values = (value for each in differences for change in each.fields for value in change.expected)
-    has_own_text = any(isinstance(value, str) and value not in body_text for value in expected_values)
-    if not has_own_text and all(each.missing_count <= 0 for each in differences):  # a missing object may have a random name
+    """Leave out what the variations of the new cluster show to be generated. They take a run, which is saved where it cannot help."""
+    if comparison.new_variations is None or not any(_may_be_generated(each, comparison.new_body) for each in differences):
         return differences
     confirmed = comparison.new_variations.without_generated(comparison.expected, comparison.found)
-    # An entry with a generated name has its wildcard only in ``confirmed``, so its fields are matched without the keys of lists.
-    in_entries = {(each.name, LIST_KEY.sub("", path)) for each in confirmed for path in each.paths if ANY_ENTRY in path}
-    for each in differences:
-        if paths := {path for path in each.paths if (each.name, LIST_KEY.sub("", path)) in in_entries}:
-            confirmed.append(each.only(paths))
-    return shared(differences, confirmed)
+    confirmed_paths = {each.name: each.paths for each in confirmed}
+
+    def is_confirmed(difference: Difference, path: str) -> bool:
+        # A confirmed path may have a wildcard for a list entry that still has its generated name in ``differences``.
+        return any(path_matches(pattern, path) for pattern in confirmed_paths.get(difference.name, ()))
+
+    return only_where(differences, is_confirmed)
+
+
+def _may_be_generated(difference: Difference, body: Object | None) -> bool:
+    """Whether an object is missing, whose name may be random, or an expected string does not come from the sample's ``body``."""
+    expected_values = (value for change in difference.fields for value in change.expected)
+    expected_strings = re.findall("'([^']*)'", as_literals(expected_values))
+    return difference.missing_count > 0 or any(each not in as_literals([body]) for each in expected_strings)

@@ -11,95 +11,132 @@ wildcard. An ``EntryPattern`` does the same for the entries of a list. The field
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cache, partial
 from itertools import permutations
 from posixpath import commonprefix
 
 from kubesim.api import meta
 from kubesim.testing.exploration.exemptions.table import Mode, compare
-from kubesim.testing.exploration.normalizer import COPY_CHARS_MIN, TIME_LIKE, EntryPattern, NamePattern
+from kubesim.testing.exploration.normalizer import COPY_CHARS_MIN, TIME_LIKE, EntryPattern, NamePattern, as_literals
 from kubesim.testing.exploration.state import Mask, ObjectField, Patterns, State
 from kubesim.testing.search.difference import CopyOf, Difference, FieldChange, Values
 
+Entries = defaultdict[str, list[str]]  # the paths of list entries by that of their list, as in {"spec.ports": ["spec.ports[http]"]}
+
 
 class GeneratedValues:
-    """The random names and values of a scenario. Comparisons ignore them, but check that a copied value still equals its source.
-
-    ``reference`` and ``variations`` are the end states of those runs. An object is named as in "Secret default/db-*".
-    """
+    """The random names and values of a scenario. ``reference`` and ``variations`` are the end states of its runs without faults."""
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
-        self._patterns: Patterns = name_patterns(reference, variations)
-        self._patterns += _entry_patterns(*map(self.with_name_patterns, (reference, *variations)))
-        states = [*map(self.with_name_patterns, (reference, *variations))]
-        self._mask = _generated_fields(*states)
+        end_states = [reference, *variations]
+        self._name_patterns = name_patterns(reference, variations)
+        self._entry_patterns = _entry_patterns(*map(self.with_name_patterns, end_states))
+        # The paths of the generated fields depend on the patterns, so they are learnt once for each combination of those.
+        self._fields_under = cache(partial(_GeneratedFields, end_states))
 
-        # Among the generated fields that are always set, find the pairs in which one contains the value of the other in every run.
-        fields = sorted(self._mask.required)
-        values_by_run = {field: [_values(state, field) for state in states] for field in fields}
-        self._sources = _find_sources(values_by_run, states[0])
-        self._copied_fields = [
-            (source, copy)
-            for source, copy in permutations(fields, 2)
-            if source in self._sources and all(map(_is_copied, values_by_run[source], values_by_run[copy]))
-        ]
+    def with_name_patterns(self, state: State) -> State:
+        """Return ``state`` with the names that ``differences`` uses for its objects, such as "Secret default/db-*"."""
+        return state.with_name_patterns(self._name_patterns)
 
     def source_values(self, state: State) -> dict[ObjectField, list[str]]:
         """Return the generated values in ``state`` that cannot occur elsewhere by chance."""
         state = self.with_name_patterns(state)
-        return {field: _values(state, field) for field in self._sources}
+        return {field: _values(state, field) for field in self._fields_under(self._name_patterns).sources}
 
-    def differences(self, reference: State, state: State) -> list[Difference]:
-        """How ``state`` differs from a state without faults, beyond what is generated."""
-        reference, state = map(self.with_name_patterns, (reference, state))
-        return compare(reference, state, Mode.PLAIN, mask=self._mask) or list(self._broken_copies(reference, state))
+    def differences(self, expected: State, found: State) -> list[Difference]:
+        """Return how two states differ, beyond what is generated."""
+        differences = self._fields_under(self._name_patterns).differences(expected, found)
+        # A wildcard hides which entry has which value, and changes the name of a finding. So only a list that needs one gets it.
+        needed = tuple(pattern for pattern in self._entry_patterns if any(_has_renamed_entry(each, pattern) for each in differences))
+        return self._fields_under(self._name_patterns + needed).differences(expected, found) if needed else differences
 
-    def with_name_patterns(self, state: State) -> State:
-        """Return ``state`` with the names that ``differences`` uses for its objects."""
-        return state.with_name_patterns(self._patterns)
 
-    def _broken_copies(self, reference: State, state: State) -> Iterator[Difference]:
+class _GeneratedFields:
+    """The fields whose values differ between the ``end_states`` of the runs without faults, once ``patterns`` have replaced the names.
+
+    Attributes:
+        sources: Those of the fields whose copies can be recognized.
+    """
+
+    def __init__(self, end_states: Sequence[State], patterns: Patterns) -> None:
+        self._patterns = patterns
+        states = [each.with_name_patterns(patterns) for each in end_states]
+        self._mask = _mask_of(*states)
+
+        # Among the generated fields that are always set, find the pairs in which one contains the value of the other in every run.
+        fields = sorted(self._mask.required)
+        values_by_run = {field: [_values(state, field) for state in states] for field in fields}
+        self.sources = _find_sources(values_by_run, states[0])
+        self._copied_fields = [
+            (source, copy)
+            for source, copy in permutations(fields, 2)
+            if source in self.sources and all(map(_is_copied, values_by_run[source], values_by_run[copy]))
+        ]
+
+    def differences(self, expected: State, found: State) -> list[Difference]:
+        """Return how two states differ outside these fields. If they do not, return the copies that differ from their sources."""
+        expected = expected.with_name_patterns(self._patterns)
+        found = found.with_name_patterns(self._patterns)
+        return compare(expected, found, Mode.PLAIN, mask=self._mask) or list(self._broken_copies(expected, found))
+
+    def _broken_copies(self, expected: State, found: State) -> Iterator[Difference]:
         """Yield a difference for each field that should contain a copy of a generated value, but has another value."""
         reported: set[ObjectField] = set()
         for source, copy in self._copied_fields:
             source_name, source_path = source
             copy_name, copy_path = copy
-            originals = _values(state, source)
-            found = _values(state, copy)
+            copies = _values(found, copy)
+            is_broken = copies and not _is_copied(_values(found, source), copies)
             # Two fields with equal values are copies of each other. Report such a pair only once.
-            if found and not _is_copied(originals, found) and not {source, copy} <= reported:
+            if is_broken and not {source, copy} <= reported:
                 reported |= {source, copy}
                 expected_value = CopyOf(f"a copy of {source_path} of {source_name}")
-                change = FieldChange(copy_path, (expected_value,), tuple(value for _, value in state.values(*copy)))
-                expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
+                change = FieldChange(copy_path, (expected_value,), tuple(value for _, value in found.values(*copy)))
+                expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (expected, found))
                 yield Difference(copy_name, expected_objects, found_objects, [change])
 
 
-def _entry_patterns(reference: State, *variations: State) -> Patterns:
+def _entry_patterns(reference: State, *variations: State) -> list[EntryPattern]:
     """Find the lists in which a variation has an entry of another name in place of one of the reference."""
-    lost_entries: dict[ObjectField, list[str]] = {}
+    generated_entries: dict[ObjectField, list[str]] = defaultdict(list)  # those of the reference, by the object and the path of their list
     for state in variations:
         for difference in compare(reference, state, Mode.PLAIN):
-            lost = _entries((path, old) for path, old, new in difference.fields if not new)
-            added = _entries((path, new) for path, old, new in difference.fields if not old)
+            lost, added = _unpaired_entries(difference)
             for list_path in sorted(lost.keys() & added.keys()):
-                lost_entries.setdefault((difference.name, list_path), []).extend(lost[list_path])
+                generated_entries[difference.name, list_path] += lost[list_path]
     patterns = []
-    for (name, list_path), lost_paths in lost_entries.items():
-        entries = _entries(field for fields in reference.fields_of(name) for field in fields.items())[list_path]
-        patterns.append(EntryPattern(name, list_path, tuple(each for each in entries if each not in lost_paths)))
-    return tuple(patterns)
+    for (name, list_path), generated in generated_entries.items():
+        all_fields = (field for fields in reference.fields_of(name) for field in fields.items())
+        fixed = tuple(each for each in _entries(all_fields)[list_path] if each not in generated)
+        patterns.append(EntryPattern(name, list_path, fixed))
+    return patterns
 
 
-def _entries(fields: Iterable[tuple[str, Values]]) -> dict[str, list[str]]:
-    """Return the paths of the list entries whose field ``name`` is among ``fields``, by the path of their list."""
-    entries = defaultdict(list)
+def _has_renamed_entry(difference: Difference, pattern: EntryPattern) -> bool:
+    """Whether each side has an entry with a generated name in the pattern's list, which the other side lacks."""
+    if difference.name != pattern.object_name:
+        return False
+    lost, added = (set(each[pattern.list_path]).difference(pattern.fixed) for each in _unpaired_entries(difference))
+    return bool(lost and added)
+
+
+def _unpaired_entries(difference: Difference) -> tuple[Entries, Entries]:
+    """Return the list entries that are only expected, and those that are only found."""
+    lost = _entries((path, expected) for path, expected, found in difference.fields if not found)
+    added = _entries((path, found) for path, expected, found in difference.fields if not expected)
+    return lost, added
+
+
+def _entries(fields: Iterable[tuple[str, Values]]) -> Entries:
+    """Return the list entries whose field ``name`` is among ``fields``, such as ``spec.ports[http].name``."""
+    entries: Entries = defaultdict(list)
     for path, (value, *_) in fields:
         if path.endswith(ending := f"[{value}].name"):
             entries[path.removesuffix(ending)].append(path.removesuffix(".name"))
     return entries
 
 
-def _generated_fields(reference: State, *variations: State) -> Mask:
+def _mask_of(reference: State, *variations: State) -> Mask:
     """Return the fields that have another value in some variation. Those that are set in all runs are required."""
     changed = set()
     sometimes_unset = set()
@@ -134,8 +171,8 @@ def _is_copied(originals: list[str], copies: list[str]) -> bool:
 
 
 def _values(state: State, field: ObjectField) -> list[str]:
-    """Return the values of a field in all objects of that name, as strings."""
-    return [str(value) for _, value in state.values(*field)]
+    """Return the values of a field in all objects of that name, as strings without the quotes around them."""
+    return [as_literals([value]).strip("'\"") for _, value in state.values(*field)]
 
 
 def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePattern, ...]:

@@ -9,13 +9,13 @@ import re
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
 from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.normalizer import ANY_ENTRY, path_matches
 from kubesim.testing.exploration.state import CRD_RESOURCE
 from kubesim.testing.exploration.trace import Trace, Write
 from kubesim.testing.search.difference import Difference
 from kubesim.types import Object
 
 _INDEX = re.compile(r"\[\d+\]")  # a patch may have an entry of a list at another index than the object has
-_ANY_ENTRY = r"\[[^]]*\]"
 # The fields whose default follows another: a port, a Pod's limits, a LimitRange's bounds, or a NetworkPolicy's rules.
 _COPIED_FIELD = re.compile(r"\.(?:targetPort|hostPort)$|\.resources\.(?:requests|limits)\.|^spec\.limits\[|^spec\.policyTypes")
 
@@ -58,10 +58,5 @@ def _may_set(write: Write, path: str) -> bool:
     if isinstance(body, list):  # a JSON patch, whose paths have another form
         unescaped_body = str(body).replace("~1", "/")
         return _INDEX.sub("", path).rpartition(".")[2] in unescaped_body
-    return any(_may_refer_to(sent_path, path) for sent_path, _ in flatten(body))
-
-
-def _may_refer_to(sent_path: str, stored_path: str) -> bool:
-    """Whether a request's field may be a stored one. A patch may leave out an entry's name, so ``ports[0]`` may be ``ports[http]``."""
-    literal_parts = map(re.escape, _INDEX.split(sent_path))
-    return re.fullmatch(_ANY_ENTRY.join(literal_parts), stored_path) is not None
+    # A patch may leave out the name of an entry, so its ``ports[0]`` may be the stored ``ports[http]``.
+    return any(path_matches(_INDEX.sub(ANY_ENTRY, sent_path), path) for sent_path, _ in flatten(body))

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from kubesim.api import meta
 from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.normalizer import as_literals
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.difference import Difference, FieldChange, Values
 
@@ -66,7 +67,7 @@ def _node_fields(fields: Mapping[str, Values], nodes: set[str]) -> dict[str, str
     """
     texts = {}
     for path, values in fields.items():
-        text = " ".join(map(str, (path, *values)))
+        text = f"{path} {as_literals(values)}"
         words = {*_WORD.findall(text), *re.split(r"[.\[\]]", path)}
         if named_nodes := sorted(words & nodes, key=len, reverse=True):  # the longest first, so that node-1 does not match in node-10
             texts[path] = re.sub("|".join(map(re.escape, named_nodes)), "<node>", text)

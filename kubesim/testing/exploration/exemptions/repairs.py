@@ -6,7 +6,7 @@ from collections import Counter
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
 from kubesim.testing.exploration.exemptions.comparison import Comparison
-from kubesim.testing.exploration.normalizer import ADDRESS, DELETED_NAME, DELETED_UID
+from kubesim.testing.exploration.normalizer import ADDRESS, ANY_ENTRY, DELETED_NAME, DELETED_UID, as_literals, path_matches
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.difference import OBJECT_COUNT, CopyOf, Difference, FieldChange, Values
 from kubesim.types import Object
@@ -43,7 +43,7 @@ def _is_outdated(change: FieldChange) -> bool:
     if not expected or not found:
         return False
     if _READINESS.fullmatch(path):
-        return any(value is True or value == "True" for value in expected)
+        return "True" in as_literals(expected)
     if isinstance(expected[0], CopyOf) or (_mentions(expected, ADDRESS) and not _mentions(found, ADDRESS)):
         return True
     is_history = len(expected) == 1 and expected[0] in found  # a list that has the new child as well
@@ -64,12 +64,19 @@ def _is_made_wrongly(change: FieldChange, first_child: Object, state: State) -> 
         return False
     if path.startswith("metadata."):
         return not found
-    first_values = {own_path: (value,) for own_path, value in state.ignore.fields(first_child)}
-    if found == first_values.get(path, ()):
+    if _is_as_first_created(change, first_child, state):
         return True
-    text = str(expected[0])
-    # A list, a script or a whole file gives only a warning. A finding would fail tests that pass with earlier releases.
-    is_simple = len(expected) == 1 and text.isprintable() and {"'", "\\"}.isdisjoint(text)
-    may_be_count = text.isdecimal() and bool(found) and path != "spec.replicas"
-    parent = state.objects_by_uid.get((meta.controller_of(first_child) or {}).get("uid", ""), {})
-    return is_simple and not may_be_count and any(text == str(value) for _, value in flatten(parent.get("spec")))
+    # A value that needs escaping, such as a script or a whole file, matches nothing here, and so gives only a warning.
+    expected_text = as_literals(expected).strip("'")
+    may_be_count = expected_text.isdecimal() and bool(found) and path != "spec.replicas"
+    owner = state.objects_by_uid.get((meta.controller_of(first_child) or {}).get("uid", ""), {})
+    return not may_be_count and any(expected_text == str(value) for _, value in flatten(owner.get("spec")))
+
+
+def _is_as_first_created(change: FieldChange, first_child: Object, state: State) -> bool:
+    """Whether a field of the new child is as the first child had it at its creation, so that it lacks a later change."""
+    first_values = [value for path, value in state.ignore.fields(first_child) if path_matches(change.path, path)]
+    if not change.found:
+        return not first_values
+    # An entry with a generated name cannot be paired with one entry of the first child.
+    return ANY_ENTRY not in change.path and change.found == tuple(first_values[-1:])

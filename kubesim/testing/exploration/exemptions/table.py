@@ -60,10 +60,11 @@ def _fields(is_exempt: Callable[[Difference, FieldChange, Comparison], bool]) ->
 
     def rule(differences: list[Difference], comparison: Comparison) -> list[Difference]:
         remaining = []
-        for each in differences:
-            changes = each.fields or [FieldChange(OBJECT_COUNT, (), ())]
-            if paths := {change.path for change in changes if not is_exempt(each, change, comparison)}:
-                remaining.append(each.only(paths))
+        for difference in differences:
+            changes = difference.fields or [FieldChange(OBJECT_COUNT, (), ())]
+            reported = [change for change in changes if not is_exempt(difference, change, comparison)]
+            if reported:
+                remaining.append(difference._replace(fields=reported) if difference.fields else difference)
         return remaining
 
     return rule
