@@ -17,7 +17,7 @@ from collections.abc import Container, Iterable, Iterator
 from kubesim.api import meta
 from kubesim.testing.exploration.edits.samples import defined_resources
 from kubesim.testing.exploration.state import State
-from kubesim.testing.exploration.trace import Write, display_name
+from kubesim.testing.exploration.trace import Write
 
 
 def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[str, str]]:
@@ -50,9 +50,9 @@ def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[s
     rewritten = {each.object_key for each in scenario_changes if each.revision < last_controller_revision.get(each.object_key, 0)}
     # In the second, the search has seen it repaired. Compare by normalized name, in which generated parts are wildcards, so that one
     # repaired Pod stands for all its siblings.
-    repaired = {state.normalize(display_name(each.obj)) for each in created if each.uid in repaired_uids}
+    repaired = {state.name_of(each.obj) for each in created if each.uid in repaired_uids}
     untouched = (each for each in created if each.object_key not in rewritten)
-    if kinds := _kinds(each for each in untouched if state.normalize(display_name(each.obj)) not in repaired):
+    if kinds := _kinds(each for each in untouched if state.name_of(each.obj) not in repaired):
         yield "drift", f"whether it watches and repairs what it creates ({kinds}); edit or delete one in a step, and assert the repair"
 
 

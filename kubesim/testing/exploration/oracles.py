@@ -30,7 +30,7 @@ MOUNTED_KINDS = {"configmaps": "ConfigMap", "secrets": "Secret", CLAIMS: "Persis
 
 def finding_about(state: State, obj: Object, oracle: str, summary: str) -> Finding:
     """Return a finding about a whole object."""
-    return Finding(oracle, summary, symptom=obj["kind"], places=[(object_of(state.normalize(display_name(obj))), "")])
+    return Finding(oracle, summary, symptom=obj["kind"], places=[(object_of(state.name_of(obj)), "")])
 
 
 def combined(findings: Iterable[Finding]) -> Finding | None:

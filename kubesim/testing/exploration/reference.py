@@ -21,7 +21,7 @@ from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.side_runs import note_failure, play_side_run
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
-from kubesim.testing.exploration.trace import Trace, display_name
+from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.difference import OBJECT_COUNT, Difference
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -81,7 +81,7 @@ class Reference:
 
     def name_of(self, state: State, obj: Object) -> str:
         """Return the name of an object of ``state`` as in a ``Difference``."""
-        return self.with_name_patterns(state).normalize(display_name(obj))
+        return self.with_name_patterns(state).name_of(obj)
 
     @cached_property
     def missed_changes(self) -> list[Difference]:

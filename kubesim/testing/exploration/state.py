@@ -128,6 +128,10 @@ class State:
         """Replace the generated values in a string with placeholders."""
         return self._normalizer.text(text)
 
+    def name_of(self, obj: Object) -> str:
+        """Return the normalized name of an object, such as "Pod default/web-*"."""
+        return self.normalize(display_name(obj))
+
     def _objects_by_name(self, resource: str) -> dict[str, list[_NormalizedObject]]:
         """Return the objects of a resource with their normalized fields, grouped by normalized name."""
         if resource not in self._normalized_by_resource:
@@ -135,7 +139,7 @@ class State:
             for obj in self.objects.get(resource, ()):
                 if resource == CLUSTER_ROLES and self._is_untouched_default_role(obj):
                     continue
-                name = self.normalize(display_name(obj))
+                name = self.name_of(obj)
                 fields = [self._normalizer.field(obj, path, value) for path, value in self.ignore.fields(obj)]
                 for pattern in self._patterns:
                     if isinstance(pattern, EntryPattern) and pattern.object_name == name:

@@ -73,7 +73,6 @@ class Command(NamedTuple):
     target: str  # namespace/pod/container
     text: str
     exit_code: int
-    lacks_program: bool  # whether the container lacks a program that the command needs
     step: int
     scenario_write_count: int  # how many writes the scenario had made before it
 
@@ -277,7 +276,7 @@ class Trace:
         call = executed.call
         text = " ".join(call.command)
         target = f"{meta.key_of(call.pod)}/{call.container}"
-        command = Command(user, target, text, executed.exit_code, bool(executed.missing), self.step, len(self.scenario_writes))
+        command = Command(user, target, text, executed.exit_code, self.step, len(self.scenario_writes))
         is_new = command not in self.commands
         self.commands.append(command)
         self.recorder.on_effect(user, "pods", f"{text} in {target}")

@@ -11,11 +11,12 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from kubesim.api import meta
+from kubesim.api.field_paths import flatten
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MINUTE, SECOND
-from kubesim.testing.exploration import fields, oracles, symptoms
+from kubesim.testing.exploration import oracles, symptoms
 from kubesim.testing.exploration.actors.disturbed_run import ACTOR, DisturbedRun
 from kubesim.testing.exploration.candidates import LONG_FAULT_SECONDS
 from kubesim.testing.exploration.exemptions.table import Mode, compare
@@ -41,7 +42,7 @@ def child_plans(trace: Trace, steady_states: Mapping[int, State]) -> Iterator[Pl
             obj = state.objects_by_uid.get(creation.uid)
             if obj is None or meta.is_terminating(obj) or state.ignore.ignores_object(obj):
                 continue
-            name = state.normalize(display_name(obj))  # a generated part of the name becomes a wildcard
+            name = state.name_of(obj)  # a generated part of the name becomes a wildcard
             if name not in seen:
                 yield from ((each,) for each in _faults_at(obj, fault._replace(after=step)))
             seen.add(name)
@@ -202,10 +203,10 @@ class ChildRun(DisturbedRun):
         """Count what has not been repaired: after an edit, the fields that are still edited; after a deletion, 1 until it is recreated."""
         if self._is_deletion:
             return int(self._successor() is None)
-        edits = {*fields.flatten(_edit_of(self._child))}
+        edits = {*flatten(_edit_of(self._child))}
         if usual := self._usual_child():  # the controller may itself scale the child up by one, after an early edit
-            edits -= {*fields.flatten(usual)}
-        return len(edits.intersection(fields.flatten(self._current())))
+            edits -= {*flatten(usual)}
+        return len(edits.intersection(flatten(self._current())))
 
     def _usual_child(self) -> Object | None:
         creation = _creation_of(self._fault, self._fault_free.trace)

@@ -62,7 +62,7 @@ def _concurrent_delete_plans(state: State) -> Iterator[Plan]:
             continue
         if request.resource not in ("namespaces", CRD_RESOURCE) and not frameworks.is_kopf(request):
             # All nodes count as one object, and so do objects whose names differ only in a generated part.
-            name = "Node" if request.resource == "nodes" else state.normalize(display_name(obj))
+            name = "Node" if request.resource == "nodes" else state.name_of(obj)
             first_points.setdefault((request.user, request.verb, request.resource, point.call_site or name), point)
     return ((point.fault(CONCURRENT_DELETE),) for point in first_points.values())
 

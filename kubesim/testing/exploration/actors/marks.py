@@ -53,7 +53,7 @@ def _topic(state: State, point: FaultPoint) -> Hashable:
     paths = frozenset(state.normalize(path) for path, _ in before ^ after)
     if write is not None and write.is_bookkeeping:
         paths &= {PATHS[FINALIZER]}
-    name = "Node" if point.request.resource == "nodes" else state.normalize(display_name(point.target))
+    name = "Node" if point.request.resource == "nodes" else state.name_of(point.target)
     return point.request.user, point.request.verb, name, paths, len(after) < len(before)
 
 
@@ -79,7 +79,7 @@ class Loss(NamedTuple):
         write = self.write
         name = display_name(write.obj)
         summary = f"{write.user} removes another actor's {self.mark} with its {write.verb} of {name}; {advice}"
-        place = symptoms.object_of(state.normalize(name)), PATHS[self.mark]
+        place = symptoms.object_of(state.name_of(write.obj)), PATHS[self.mark]
         return Finding(oracle, summary, symptom=f"{write.obj['kind']}.{PATHS[self.mark]}", places=[place])
 
 

@@ -20,6 +20,7 @@ from functools import partial
 
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
+from kubesim.api.field_paths import flatten
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.hosting.contract import Capability, OperatorError
 from kubesim.hosting.failures import failed_assertion
@@ -40,7 +41,6 @@ from kubesim.testing.exploration.edits.results import (
 from kubesim.testing.exploration.edits.samples import Edit, Input, Samples
 from kubesim.testing.exploration.edits.side_failures import SideFailure, failures_in, not_among
 from kubesim.testing.exploration.exemptions.table import Mode, compare
-from kubesim.testing.exploration.fields import flatten
 from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run, Setup
@@ -193,7 +193,7 @@ def _play(run: Run) -> NewCluster:
     """Play a run in which nothing is edited, and return its end."""
     failure = _failure_in(run, partial(run.play, _limit_retries))
     reference = Reference(run, variation_count=1)  # it learns the generated values from a single further run, with another seed
-    written = {reference.state.normalize(trace.display_name(each.obj)) for each in run.trace.controller_writes}
+    written = {reference.state.name_of(each.obj) for each in run.trace.controller_writes}
     return NewCluster(reference, failure.summary.splitlines()[0] if failure else "", written)
 
 
@@ -355,7 +355,7 @@ def _compared(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
 def _has_written(run: Run, reference: Reference, differences: Sequence[Difference], earlier_write_count: int) -> bool:
     """Whether the controllers have written an object of the ``differences``, after their first ``earlier_write_count`` writes."""
     state = reference.with_name_patterns(run.state())
-    written = {state.normalize(trace.display_name(each.obj)) for each in run.trace.controller_writes[earlier_write_count:]}
+    written = {state.name_of(each.obj) for each in run.trace.controller_writes[earlier_write_count:]}
     return any(each.name in written for each in differences)
 
 

@@ -14,13 +14,13 @@ from functools import cached_property
 from typing import Any
 
 from kubesim.api import meta
+from kubesim.api.field_paths import flatten
 from kubesim.testing.exploration import oracles
 from kubesim.testing.exploration.edits.definitions import SampleDefinition
 from kubesim.testing.exploration.edits.histories import History, is_setup
 from kubesim.testing.exploration.edits.history_run import FailedHistory, HistoryRun, SkippedHistory
 from kubesim.testing.exploration.edits.samples import Input, Samples, body_of
 from kubesim.testing.exploration.exemptions.table import Mode, compare
-from kubesim.testing.exploration.fields import flatten
 from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Setup

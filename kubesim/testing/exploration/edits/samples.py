@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from kubesim.api import meta
+from kubesim.api.field_paths import flatten
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
-from kubesim.testing.exploration.fields import flatten
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.state import CRD_RESOURCE, State
 from kubesim.testing.exploration.trace import Write, display_name
