@@ -25,6 +25,7 @@ def state_after(*objects, resource="secrets", patterns=(), scheduled=()):
         obj["metadata"]["uid"] = "u"
         writes.append(Write("operator", "update", resource, obj, 0, len(writes), 0, False, None))
     trace = SimpleNamespace(controller_writes=writes, scenario_writes=[], creations={"u": writes[0]}, scheduled=scheduled)
+    trace.controller_creations = []
     trace.kopf = KopfObserver()
     return State({"nodes": [], "pods": [], "services": [], CRD_RESOURCE: [], resource: [objects[-1]]}, trace, Ignore(()), patterns)
 
@@ -111,7 +112,7 @@ def test_only_a_true_readiness_has_to_come_back_after_a_repair(ready, is_wrong):
 
 @pytest.mark.parametrize(
     ("source", "copy", "is_checked"),
-    [("{}", "a\n{}", True), ('"{}"', "db://u:{}@host", True), ("{}'", 'password = "{}\'"', False)],
+    [("{}", "a\n{}", True), ('"{}"', "db://u:{}@host", True), ("{}'s", 'password = "{}\'s"', False)],
     ids=["second line", "quoted source", "escaped in the copy"],
 )
 def test_a_copy_of_a_password_is_sought_in_the_literals(source, copy, is_checked):
