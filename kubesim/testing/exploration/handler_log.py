@@ -1,4 +1,10 @@
-"""Record the handlers that kopf calls in a run. They are read from kopf's log, so that this also works for a process."""
+"""Record the handlers that kopf calls in a run. They are read from kopf's log, so that this also works for a process.
+
+kopf logs the end of each handler, and then the *cause* for which it has called them:
+
+    [default/blog] Handler 'create_site' succeeded.
+    [default/blog] Creation is processed: 1 succeeded; 0 failed.
+"""
 
 import re
 from collections import defaultdict
@@ -21,13 +27,13 @@ class Call(NamedTuple):
 
 
 class HandlerHistory(NamedTuple):
-    """The calls up to some moment of a run. ``writers`` has, by an object's key and a path, the handler that last patched that status."""
+    """The calls up to some moment of a run."""
 
     calls: frozenset[Call]
-    writers: dict[tuple[str, str], str]
+    writers: dict[tuple[str, str], str]  # by an object's key and the path of a status field, the handler that has last set it
 
     def calls_for(self, obj: Object) -> set[Call]:
-        """Return the calls for an object, without its key, which may be generated."""
+        """Return the calls for an object. Their keys are emptied, since the object may have another name in another run."""
         return {each._replace(key="") for each in self.calls if each.key in ("", meta.key_of(obj))}
 
 
@@ -39,7 +45,7 @@ class HandlerLog:
         self._calls: set[Call] = set()
         self._writers: dict[tuple[str, str], str] = {}
         self._unfinished: dict[str, set[str]] = defaultdict(set)  # by key, the handlers whose cause kopf has not logged yet
-        self._latest: dict[str, str] = {}  # by key
+        self._last_handlers: dict[str, str] = {}  # by key, the handler that has ended last, until its patch is stored
 
     def on_output(self, line: str) -> None:
         """Observe a line of an operator's log."""
@@ -49,15 +55,15 @@ class HandlerLog:
         key = found["key"] or ""
         if found["handler"]:
             self._unfinished[key].add(found["handler"])
-            self._latest[key] = found["handler"]
+            self._last_handlers[key] = found["handler"]
         else:
             self._calls.update(Call(key, handler, found["cause"], self.change_count) for handler in self._unfinished.pop(key, ()))
 
     def on_patch(self, obj: Object, patch: object) -> None:
-        """Observe a patch that kopf has stored. It follows the handler that has filled it."""
+        """Observe a patch that kopf has stored. Its status fields are taken to come from the handler that has ended last."""
         key = meta.key_of(obj)
-        if isinstance(patch, dict) and "status" in patch and key in self._latest:
-            handler = self._latest.pop(key)
+        if isinstance(patch, dict) and "status" in patch and key in self._last_handlers:
+            handler = self._last_handlers.pop(key)
             for path, _ in flatten(patch["status"], "status"):
                 self._writers[key, path] = handler
 

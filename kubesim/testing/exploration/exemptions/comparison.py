@@ -10,25 +10,25 @@ from kubesim.types import Object
 
 
 class Variations(Protocol):
-    """Knows the generated names and values of a scenario, as a ``Reference`` does."""
+    """Has learnt from the variations of a scenario which names and values are generated. ``Reference`` implements this."""
 
     def without_generated(self, expected: State, found: State) -> list[Difference]:
-        """Return how two states differ in all else. The first call may make further runs."""
+        """Return how two states differ, apart from generated names and values. The first call may make further runs."""
 
 
 class Comparison(NamedTuple):
-    """Two states, and the facts that the caller of ``compare`` gives. An exemption whose fact is not given exempts nothing."""
+    """Two states, and the facts that the caller of ``compare`` gives. A comment names the rows that read a fact."""
 
     expected: State
     found: State
-    variations: Variations | None
-    mask: Mask = NO_MASK  # the fields that are known to be generated
-    subject: str = ""  # the name of the object that ``explore`` itself has edited or deleted
-    run: Run | None = None  # the run with faults, whose state is ``found``
-    child_name: str = ""  # the child that another actor has deleted
-    first_child: Object | None = None  # that child as it was first created
-    remaining: Sequence[Difference] | None = None  # what still differs once timers have had their time
-    keeps_jobs: bool = False  # whether the operator's Jobs only set something up
-    new_body: Object | None = None  # the sample's body after an edit
-    new_variations: Variations | None = None  # those of a cluster in which the sample is created with that body
-    kept: Container[str] = ()  # the names of the objects that may outlive a deleted sample
+    variations: Variations | None  # "generated"
+    mask: Mask = NO_MASK  # the fields whose values are not compared at all, since they are known to be generated
+    subject: str = ""  # "subject": the name of the object that ``explore`` itself has edited or deleted
+    run: Run | None = None  # the rows that are only for FAULT: the run with faults, whose state is ``found``
+    child_name: str = ""  # the rows for ACTOR: the name of the child that the actor has deleted
+    first_child: Object | None = None  # "repair-trace": that child as it was first created
+    remaining: Sequence[Difference] | None = None  # "late-update": what still differs after the wait for timers
+    keeps_jobs: bool = False  # "old-job": whether the operator's Jobs only set something up, and so may stay as they are
+    new_body: Object | None = None  # "newly-generated": the sample's body after the edit
+    new_variations: Variations | None = None  # "newly-generated": those of the new cluster, in which the sample has that body
+    kept: Container[str] = ()  # "no-leak": the names of the objects that may outlive the deleted sample

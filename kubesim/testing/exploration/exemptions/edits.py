@@ -28,13 +28,15 @@ def is_larger_claim(difference: Difference, _: Comparison) -> bool:
     """Whether the size of a claim differs, and is at least the expected one."""
     if difference.kind not in KEPT_KINDS or difference.paths != {CLAIM_SIZE}:
         return False
-    claims = difference.expected[0], difference.found[0]
-    expected, found = (quantity.parse(str(each["spec"]["resources"]["requests"]["storage"])).nanos for each in claims)
-    return found >= expected
+    return _size_of(difference.found[0]) >= _size_of(difference.expected[0])
 
 
-def is_further_label(difference: Difference, change: FieldChange, _: Comparison) -> bool:
-    """Whether a label or an annotation is found, and not expected."""
+def _size_of(claim: Object) -> int:
+    return quantity.parse(str(claim["spec"]["resources"]["requests"]["storage"])).nanos
+
+
+def is_extra_label(_: Difference, change: FieldChange, __: Comparison) -> bool:
+    """Whether a label or an annotation is only in the found object."""
     return not change.expected and bool(_LABEL.search(change.path))
 
 
@@ -44,12 +46,12 @@ def is_old_job(difference: Difference) -> bool:
 
 
 def is_readiness(change: FieldChange) -> bool:
-    """Whether an expected field says if its object is ready."""
+    """Whether a field is in the expected status, and tells whether its object is ready."""
     return bool(change.expected and _READINESS.fullmatch(change.path))
 
 
 def is_no_leak(difference: Difference, comparison: Comparison) -> bool:
-    """Whether a difference is anything but a further object that stays for ever."""
+    """Whether a difference is anything but an extra object that stays for ever."""
     # The garbage collector never deletes a cluster-scoped object for a namespaced owner.
     is_collectable = all(meta.owner_references_of(obj) and meta.namespace_of(obj) for obj in difference.found)
     return difference.missing_count >= 0 or difference.name in comparison.kept or is_collectable

@@ -5,7 +5,7 @@ contains that password in every run without faults, then the Secret's field is a
 in which the two differ has a bug.
 
 Names are handled first. Objects whose names differ between the runs are paired, and a ``NamePattern`` replaces the differing part with a
-wildcard. An ``EntryPattern`` does the same for the entries of a list. The fields that still differ form the *mask* of ignored values.
+wildcard. An ``EntryPattern`` does the same for the names of list entries. The fields that still differ form the *mask* of ignored values.
 """
 
 import re

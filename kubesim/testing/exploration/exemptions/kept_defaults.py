@@ -1,7 +1,7 @@
 """The rule of ``table.py`` for a default that the apiserver has kept, and that the controller has never chosen.
 
 A default that copies another field is not exempt. A ``targetPort`` that stays after ``port`` has changed sends traffic to the old port.
-Nor is a default in a custom resource. Those are constants, so one differs only if the controller has left the object around it in place.
+Nor is a default in a custom resource. It is a constant, so it differs only if the controller has failed to remove the object that holds it.
 """
 
 import re
@@ -21,7 +21,7 @@ _COPIED_FIELD = re.compile(r"\.(?:targetPort|hostPort)$|\.resources\.(?:requests
 
 
 def has_only_defaults(difference: Difference, comparison: Comparison) -> bool:
-    """Whether an object differs only in defaults. Any other keeps all its fields, since a finding is named after them."""
+    """Whether an object differs only in defaults. If not, its defaults are reported too, since a finding is named after all fields."""
     custom_groups = {each["spec"]["group"] for each in comparison.found.objects[CRD_RESOURCE]}
     if any(obj["apiVersion"].rpartition("/")[0] in custom_groups for obj in difference.found):
         return False
@@ -36,7 +36,7 @@ def has_only_defaults(difference: Difference, comparison: Comparison) -> bool:
 
 
 def _is_default(obj: Object, path: str, trace: Trace) -> bool:
-    """Whether a field has got its value in a controller's write whose request lacked that field."""
+    """Whether the apiserver has set a field: it got its value in a controller's write whose request lacked it."""
     values = _values_at(obj, path)
     if not values:
         return False

@@ -26,8 +26,8 @@ class Placement(NamedTuple):
 def without_other_nodes(differences: list[Difference], comparison: Comparison) -> list[Difference]:
     """Leave out the fields that the scheduler's choice of nodes explains."""
     expected, found = map(_placement_of, (comparison.expected, comparison.found))
-    changes = (each._replace(fields=without_placement(each.fields, expected, found)) for each in differences)
-    return [each for each in changes if each.fields or each.missing_count]
+    filtered = (each._replace(fields=without_placement(each.fields, expected, found)) for each in differences)
+    return [each for each in filtered if each.fields or each.missing_count]
 
 
 def _placement_of(state: State) -> Placement:
@@ -46,7 +46,7 @@ def without_placement(changes: list[FieldChange], expected: Placement, found: Pl
     """Return the changes of one object that the choice of nodes does not explain.
 
     On each side, take the fields that name a node, and put "<node>" in its place. If both sides then have the same fields, those are
-    explained. Otherwise no change is.
+    explained. Otherwise all changes are returned.
     """
     expected_values = {path: value for path, value, _ in changes if value}
     found_values = {path: value for path, _, value in changes if value}

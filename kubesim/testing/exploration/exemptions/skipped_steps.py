@@ -1,7 +1,7 @@
 """The rules of ``table.py`` for a scenario that has gone on while a fault kept the controller down or at work.
 
 For example, the scenario creates an object and deletes it again. The controller never sees the object, so it rightly creates nothing for
-it, and leaves no record of it on another object. ``reference`` is the record of the writes of the run without faults.
+it, and leaves no record of it on another object. ``reference`` is the ``Trace`` of the run without faults.
 """
 
 from collections.abc import Iterator
@@ -28,7 +28,8 @@ def without_overwritten_edits(differences: list[Difference], comparison: Compari
     if run is None or not any(each.kind == EARLY_CHANGE for each in run.plan):
         return differences
     own_uids = {each.uid for each in run.trace.controller_creations}
-    edits = {each.uid: each for each in run.trace.scenario_writes if each.step == run.injector.missed_steps.stop and each.uid in own_uids}
+    early_step = run.injector.missed_steps.stop
+    edits = {each.uid: each for each in run.trace.scenario_writes if each.step == early_step and each.uid in own_uids}
     for difference in differences:
         for obj in difference.found:
             edit = edits.get(meta.uid_of(obj))
@@ -57,7 +58,8 @@ def is_missing_due_to_skipped_step(difference: Difference, comparison: Compariso
     if not _only_adds_objects(reference, down_steps.stop):
         skipped_steps.update(step for step in down_steps if not _is_created_once_per_parent(reference, step, down_steps.stop, difference))
     creations = filter(None, (reference.creations.get(meta.uid_of(obj)) for obj in difference.expected))
-    return 0 < difference.missing_count <= sum(creation.step in skipped_steps for creation in creations)
+    skipped_count = sum(creation.step in skipped_steps for creation in creations)
+    return 0 < difference.missing_count <= skipped_count
 
 
 def lacks_work_of_skipped_step(difference: Difference, comparison: Comparison) -> bool:
@@ -74,14 +76,16 @@ def lacks_work_of_skipped_step(difference: Difference, comparison: Comparison) -
     changed = {display_name(each.obj) for each in reference.scenario_writes if each.step in down_steps}
     deleted = {display_name(each.obj) for each in reference.scenario_writes if (each.step, each.verb) == (down_steps.stop, "delete")}
     name = display_name((difference.expected or difference.found)[0])
-    if changed.isdisjoint(deleted) or name in changed & deleted:
+    unseen = changed & deleted  # the scenario changed them while the controller was down, and deleted them before it was back
+    if not unseen or name in unseen:
         return False
     skipped_paths: set[str] = set()
     for step, before, after in _changes_of(name, reference, reference):
-        if step in down_steps:
+        if step in down_steps:  # without faults, the controller changes these fields while it is down here
             skipped_paths |= _paths(before ^ after)
         elif step >= down_steps.stop:  # a field that a later step adds again is still due
             skipped_paths -= _paths(after) - _paths(before)
+    # The fields that the controller has changed in the run with faults are not exempt.
     for _, before, after in _changes_of(display_name(difference.found[0]), run.trace, reference):
         skipped_paths -= _paths(before ^ after)
     outside_status = {path for path in difference.paths if not path.startswith("status.")}  # a status follows from the other fields
