@@ -1,7 +1,10 @@
 """Search narrow cases for the rare failures of convergence: ``python -m tools.narrow_search --seconds 600``.
 
-The search prints each new kind of failure, and the counts last. ``--shrink SEED`` prints the fewest steps of a case that fail in the
-same way. A failure gives the exit status 1. ``tests/property/narrow/cases.py`` says what a case is.
+A *narrow case* is one small workload, and a few steps that repeat the same faults and changes. ``tests/property/narrow/cases.py`` draws
+it from a seed.
+
+The search prints each new kind of failure when it occurs, and the counts at the end. ``--shrink SEED`` prints the fewest steps of that
+seed's case that fail in the same way. A failure gives the exit status 1.
 """
 
 import argparse
@@ -29,12 +32,12 @@ class TooSlow(BaseException):
 
 
 def give_up(*_: object) -> None:
-    """Handle the signal of the timer."""
+    """End the current case. This handles the signal of the CPU timer."""
     raise TooSlow
 
 
 def failure_of(case: Case) -> BaseException | None:
-    """Run a case, and return its error."""
+    """Run a case, and return its error, or None if it passes."""
     former_handler = signal.signal(signal.SIGPROF, give_up)
     signal.setitimer(signal.ITIMER_PROF, CASE_CPU_SECONDS_MAX)
     try:
@@ -49,13 +52,14 @@ def failure_of(case: Case) -> BaseException | None:
 
 def kind_of(error: BaseException) -> str:
     """Return the first line of an error without its details, so that failures with one cause mostly count as one kind."""
+    # The notes of a timeout name the retries or timers that keep the cluster busy.
     causes = getattr(error, "__notes__", []) if isinstance(error, NotConverged) else []
     first_line = (causes[0] if causes else str(error)).partition("\n")[0]
     return f"{type(error).__name__}: {DETAILS.sub('_', first_line):.160}"
 
 
 def shrink(case: Case, kind: str) -> Case:
-    """Drop each step that a kind of failure does not need. If it needs the step's pause, only the pause stays."""
+    """Drop each step that a kind of failure does not need. If it needs only the time that a step takes, replace the step with a wait."""
     for index in reversed(range(len(case.steps))):
         pause = replace(case.steps[index], operation="wait", arguments=())
         for replacement in ([], [pause]):
@@ -68,7 +72,7 @@ def shrink(case: Case, kind: str) -> Case:
 
 
 def explain(seed: int) -> bool:
-    """Print the shrunk case of a seed with its error. Return whether it has passed instead."""
+    """Print the shrunk case of a seed with its error. Return True if the case passes, and False if it fails."""
     case = draw_case(seed)
     error = failure_of(case)
     if error is None:
@@ -112,8 +116,10 @@ def main(arguments: list[str]) -> int:
     options = parser.parse_args(arguments)
     if options.seconds <= 0:
         parser.error(f"--seconds is {options.seconds:g}; expected more than 0")
-    verdicts = list(map(explain, options.shrink)) if options.shrink else [search(options.first, options.seconds)]
-    return 0 if all(verdicts) else 1
+    if options.shrink:
+        verdicts = [explain(seed) for seed in options.shrink]
+        return 0 if all(verdicts) else 1
+    return 0 if search(options.first, options.seconds) else 1
 
 
 if __name__ == "__main__":

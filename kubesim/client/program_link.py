@@ -1,7 +1,7 @@
-"""``ProgramLink``, the connection through the load balancer that carries the HTTP requests of one user's program.
+"""``ProgramLink``, the connection that carries a program's HTTP requests through the load balancer of a highly available control plane.
 
-The program's own client library decides what to repeat, so this link repeats no request. It has one watch, of ``REVISIONS``, which tells
-how far the apiserver at the other end has got.
+The program's own client library decides what to retry, so this link retries no request, not even a read. Its only watch is that of the
+pseudo-resource ``REVISIONS`` (see ``apiserver/process.py``), which reports each revision that the apiserver at the other end reaches.
 """
 
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from kubesim.client.network_link import READ_VERBS, NetworkLink
 
 
 class ProgramLink(NetworkLink):
-    """A ``NetworkLink`` for ``send_once``. Its owner sets the two callbacks.
+    """A ``NetworkLink`` whose requests are sent with ``send_once``. The code that creates it sets the two callbacks.
 
     Attributes:
         on_connection_lost: Called whenever a connection has ended or was refused.
@@ -30,7 +30,7 @@ class ProgramLink(NetworkLink):
         return self.has_http_watch(resource, namespace)
 
     def close_when_sent(self) -> None:
-        """Close the link after the requests that it has accepted. A write that a program has sent outlives the program."""
+        """Close the link once its open requests have ended, since a write that was sent takes effect even if the program exits."""
         self._is_closing = True
         if not self._requests:
             self.close()
@@ -45,9 +45,10 @@ class ProgramLink(NetworkLink):
 
     def _close_if_done(self) -> None:
         if self._is_closing and not self._requests and not self.is_closed:
-            self.kernel.soon(self.close)  # the caller is still handling a message
+            self.kernel.soon(self.close)  # not now, since the caller is still handling a message
 
     def _on_connection_lost(self, was_refused: bool) -> None:
+        """Fail the open reads, which the base class would send again. It fails the open writes itself."""
         for number, pending in list(self._requests.items()):
             if pending.connection == self._connection and pending.request.verb in READ_VERBS:
                 self._fail_request(number, ApiError(503, "ServiceUnavailable", "the connection to the apiserver was lost"))
