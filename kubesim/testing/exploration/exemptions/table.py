@@ -9,6 +9,9 @@ A difference is *exempt*, and so not reported, if a correct controller may cause
 3. After a fault, another actor's write or a history, the controller gets another hour. ``Reference.lasting_differences`` then also accepts
    the state that a run without faults has an hour later, or reaches if it reconciles its objects in another order.
 
+A controller need not repair a child that an actor has deleted or edited. So no row exempts that: ``actors/checker.py`` lists such a child
+as never repaired. After a repair, what ACTOR exempts is still a warning.
+
 Terms:
 
 - The *expected* state is the standard, such as the end of the run without faults. The *found* state is the one that is checked.
@@ -139,8 +142,9 @@ EXEMPTIONS = (
     # set the same keys.
     Exemption("merged-label", _single_fields(edits.is_extra_label), Mode.EDIT | Mode.HISTORY),
     # An object that differs only in defaults of the apiserver, since the controller has chosen neither value. For example, a container
-    # that is created with the tag "latest" keeps ``imagePullPolicy: Always`` when the tag is patched. Still reported are a default that
-    # follows another field, as ``targetPort`` follows ``port``, and the defaults of a custom resource.
+    # that is created with the tag "latest" keeps ``imagePullPolicy: Always`` when the tag is patched. A fault can make the controller skip
+    # the first of the two tags. Still reported are a default that follows another field, as ``targetPort`` follows ``port``, and the
+    # defaults of a custom resource.
     Exemption("kept-default", _whole_objects(kept_defaults.has_only_defaults), Mode.FAULT | Mode.EDIT | Mode.HISTORY),
     # The fields of a Job, since it has run once and cannot be changed. They are reported if Jobs are the operator's real work: it runs no
     # Deployment, StatefulSet or DaemonSet, and the edit affects only Jobs. Not in FAULT, where both runs ask for the same Job.
