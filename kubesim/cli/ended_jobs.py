@@ -1,4 +1,7 @@
-"""What ``kubesim run`` says about Jobs that have ended: the makespan and the utilisation, as ``kubesim replay`` gives them."""
+"""What ``kubesim run`` says once all Jobs have ended: their makespan and the cluster's utilisation, as ``kubesim replay`` does.
+
+The cluster is empty by then, so its final state tells nothing about how well the Jobs have used it.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -12,20 +15,24 @@ if TYPE_CHECKING:
     from kubesim.results import Results
 
 
-def have_jobs_ended(cluster: Cluster, manifest: Manifest | None) -> bool:
-    """Whether the manifests have a Job that is no hook of an installation, and no Job of the cluster is unfinished."""
+def has_jobs(manifest: Manifest | None) -> bool:
+    """Return whether the manifests have a Job. An installation hook, such as a Helm chart's database migration, does not count."""
     objects = [item.object for item in manifest.items] if manifest else []
-    has_jobs = any(each["kind"] == "Job" and not is_hook(each) for each in objects)
-    return has_jobs and all(map(finished_type, cluster.objects("jobs")))
+    return any(each["kind"] == "Job" and not is_hook(each) for each in objects)
 
 
-def jobs_sentence(results: "Results") -> str:
-    """Return the sentence for the answer, or "" if no Pod of a Job has run to its end."""
-    from kubesim.results.metrics import resources_of  # a run without Jobs imports no tables
+def have_jobs_ended(cluster: Cluster, manifest: Manifest | None) -> bool:
+    """Return whether the manifests have a Job, and every Job in the cluster is complete or has failed."""
+    return has_jobs(manifest) and all(map(finished_type, cluster.objects("jobs")))
+
+
+def ended_jobs_sentence(results: "Results") -> str:
+    """Return a sentence with the makespan and each resource's utilisation, or "" if no Pod of a Job has run to its end."""
+    from kubesim.results.metrics import resources_of  # deferred, so that a run without Jobs starts faster
 
     makespan_seconds = results.metrics["makespan_seconds"]
     if makespan_seconds is None:
         return ""
-    shares = {name: results.metrics[f"{name}_utilisation"] for name in resources_of(results.series)}
-    utilisation = ", ".join(f"{name} {percent(share)}" for name, share in shares.items() if share is not None)
+    share_by_resource = {name: results.metrics[f"{name}_utilisation"] for name in resources_of(results.series)}
+    utilisation = ", ".join(f"{name} {percent(share)}" for name, share in share_by_resource.items() if share is not None)
     return f"The Jobs have ended, with a makespan of {duration(makespan_seconds)}. The mean utilisation of the run: {utilisation}."

@@ -64,7 +64,7 @@ def run(
     shared.check_output(output, table_format)
     # These imports are deferred, so that --help and usage errors are fast.
     from kubesim._core.memory.arenas import use_huge_pages
-    from kubesim.cli.ended_jobs import have_jobs_ended, jobs_sentence
+    from kubesim.cli.ended_jobs import ended_jobs_sentence, have_jobs_ended
     from kubesim.cluster.placement_report import Placement
     from kubesim.cluster.preemption_report import preemptions_of, with_preemptions
     from kubesim.cluster.summary_report import summary_report, with_results
@@ -78,8 +78,7 @@ def run(
     with shared.bad_input():
         needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
         contents = simulation.read(manifests, pods or 0)
-        # The manifests are read once the cluster exists, and any Jobs among them will need the record.
-        cluster, flow_tracer = simulation.start(contents, needs_recording or bool(manifests), follow=flow)
+        cluster, flow_tracer = simulation.start(contents, needs_recording, follow=flow, record_jobs=True)
         if flow and not manifests and not pods:
             sample = deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"})
             apply_generated(cluster, [sample])
@@ -126,7 +125,7 @@ def run(
         summary["service_results"] = list(results.services)
         sections = [table_section(results.services), *document.sections]
         document = replace(document, answer=f"{results.lead()}\n{document.answer}", sections=sections)
-    if results is not None and has_ended_jobs and (about_jobs := jobs_sentence(results)):
+    if results is not None and has_ended_jobs and (about_jobs := ended_jobs_sentence(results)):
         summary["metrics"] = results.metrics
         document = replace(document, answer=f"{document.answer}\n{about_jobs}")
     node_count = sum(1 for _ in cluster.objects("nodes")) if results is None else peak_node_count(results)

@@ -52,13 +52,16 @@ class Simulation:
             self.until = f"{end_ns}ns"
         return contents
 
-    def start(self, contents: "ClusterContents", record: bool, follow: bool = False, pod: str = "") -> tuple["Cluster", "Flow | None"]:
+    def start(
+        self, contents: "ClusterContents", record: bool, follow: bool = False, pod: str = "", record_jobs: bool = False
+    ) -> tuple["Cluster", "Flow | None"]:
         """Build the cluster and apply ``contents``. Its timeline (the log of writes) is turned off.
 
         ``record`` collects the data for ``Cluster.results``. With ``follow``, also return a ``Flow`` that traces the first Deployment.
-        If ``pod`` is that of a hook, the installation stops there.
+        If ``pod`` is that of a hook, the installation stops there. ``record_jobs`` records only if the manifests have Jobs.
         """
         from kubesim.api.problems import Problem
+        from kubesim.cli.ended_jobs import has_jobs
         from kubesim.cluster.installing import find_hook
 
         arguments = {**contents.cluster_arguments(), **shared.cluster_arguments()}
@@ -75,6 +78,9 @@ class Simulation:
         cluster = open_cluster(dumps, timeline_entries_max=0, record=record, **arguments)
         if self._paths:
             contents.read_manifests(cluster, self._paths, self.recursive, self.namespace)
+        # Recording slows a run down. Whether Jobs need it is known only now, since the manifests are read for the cluster.
+        if record_jobs and not record and has_jobs(contents.manifest):
+            cluster._start_recording()
         hook = find_hook(contents.manifest, pod) if pod and contents.manifest else None
         if "nodes" not in arguments and not self.dumps:
             contents.warn_of_default_nodes(len(cluster.config.nodes))

@@ -239,11 +239,16 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         elif not self.config.snapshot.revision:  # a dump of a real cluster, rather than a saved cluster
             self._run_until_idle(RESTORE_NS_MAX + self.kernel.now_ns, progress=None)
         self.start_ns = self.kernel.now_ns
-        self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
-        if self.recorder is not None:
-            self.apiserver.audit.append(self.recorder)
-            _ = self._replicas  # an inherited property; its first access starts counting each workload's replicas
+        self.recorder: Recorder | None = None
+        if self.config.record:
+            self._start_recording()
         self.autoscaler = start_autoscaler(self.config, self.parts, self.objects, self.warnings)
+
+    def _start_recording(self) -> None:
+        """Collect the data for ``results``. Call this once, before any virtual time has passed."""
+        self.recorder = Recorder(self.start_ns, self.apiserver.peek_all)
+        self.apiserver.audit.append(self.recorder)
+        _ = self._replicas  # an inherited property; its first access starts counting each workload's replicas
 
     def __repr__(self) -> str:
         nodes, pods = (len(list(self.objects(resource))) for resource in ("nodes", "pods"))

@@ -1,10 +1,11 @@
 """What ``run``, ``replay`` and ``compare`` say about node sampling, and ``run`` about Jobs that have ended."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
-from kubesim import compare
+from kubesim import Cluster, compare
 from kubesim.cli.main import main
 from kubesim.testing import builders
 
@@ -93,6 +94,12 @@ def test_jobs_that_have_ended_get_a_makespan_and_a_utilisation(answer):
     assert metrics["cpu_utilisation"] > 0.95
     assert "The Jobs have ended, with a makespan of 10" in answer("run", job(16, 16), "--nodes", 1)
     assert "makespan" not in answer("run", job(16, 16), "--nodes", 1, "--until", "6m")
+
+
+def test_a_run_without_jobs_pays_for_no_recording(answer, monkeypatch):
+    monkeypatch.setattr(Cluster, "_start_recording", start := Mock())
+    answer("run", builders.deployment("web", 2), "--nodes", 1)
+    assert not start.called
 
 
 def test_a_higher_priority_is_advised_only_against_other_workloads(answer):
