@@ -53,6 +53,7 @@ USUAL_MEMORY_BYTES_MIN = 2**24  # if a typical request is smaller, it is probabl
 OPEN_UNIT = "UNIT"  # in an option, for the user to replace
 # The brackets at the end of a title, as in "Duration (ticks)".
 _STATED_UNIT = re.compile(r"[(\[（]\s*([^()\[\]（）]+?)\s*[)\]）]\s*$")
+_TIME_ZONE = re.compile(r"(utc|gmt)\s*([+-][\d:]+)?")  # as in "Submitted (UTC+01:00)", which states no unit
 _CLOCK_UNITS = {"min": r"h[a-z]*:m[a-z]*", "sec": r"m[a-z]*:s[a-z]*"}  # the unit of the second number -> a pattern, as for "hh:mm"
 _PLAIN_COUNTS = {"cpu": r"v?cpus?|cores?|count|n|#", "gpu": r"gpus?|cards?|count|n|#"}  # these name a field's default unit
 _UNIT_EXAMPLES = {"cpu": "m, or a factor such as 1 or 0.01", "gpu": "a factor such as 1 or 0.01"}
@@ -74,7 +75,7 @@ def unit_in_title(title: str, field: str) -> str:
 def unit_to_propose(column: TitledColumn, field: str) -> str:
     """Return the unit for the option that maps a column: its title's, ``OPEN_UNIT`` if that states an unknown one, or ""."""
     stated = _stated_unit(column.title)
-    if not stated:
+    if not stated or field not in _UNIT_EXAMPLES:  # the other fields, such as a count of Pods, have no unit
         return unit_in_title(column.title, field)
     if not column.sample().size:  # a text has its own unit, unless it is like 1:30
         clock_unit = _clock_unit(column) if field in _TIME_FIELDS else ""
@@ -83,14 +84,12 @@ def unit_to_propose(column: TitledColumn, field: str) -> str:
         return OPEN_UNIT
     if known := unit_in_title(column.title, field):
         return known
-    has_unit = field in UNIT_WORDS or field in _PLAIN_COUNTS
-    is_unknown = has_unit and not re.fullmatch(_PLAIN_COUNTS.get(field, ""), stated)
-    return OPEN_UNIT if is_unknown else ""
+    return "" if re.fullmatch(_PLAIN_COUNTS.get(field, ""), stated) else OPEN_UNIT
 
 
 def _stated_unit(title: str) -> str:
     found = _STATED_UNIT.search(title.lower())
-    return found[1] if found else ""
+    return found[1] if found and not _TIME_ZONE.fullmatch(found[1]) else ""
 
 
 def _clock_unit(column: TitledColumn) -> str:
@@ -104,7 +103,7 @@ def _clock_unit(column: TitledColumn) -> str:
     if named or ":" in stated:
         return named or OPEN_UNIT
     unit = unit_in_title(column.title, "duration")
-    return unit if unit in ("s", "min") else OPEN_UNIT
+    return {"s": "sec", "min": "min"}.get(unit, OPEN_UNIT)
 
 
 def how_to_fill_unit(column: TitledColumn, field: str) -> str:
