@@ -1,4 +1,8 @@
-"""Best fit as a custom scheduler plugin, in plain Python and in numpy, each beside a plain loop with the same rule: CPU time per Pod."""
+"""Measure what a custom scheduler plugin costs per Pod, beside a hand-written loop that applies the same rule without kubesim.
+
+The rule is *best fit*: the less CPU and memory a Pod leaves free on a node, the higher that node scores. It is written twice, in plain
+Python and in numpy. An array with the suffix ``_N`` has one value per node.
+"""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -17,13 +21,15 @@ from kubesim.testing import builders
 
 Amounts = tuple[int, int]  # millicores and bytes
 MEBIBYTE = 2**20
-SIZES = [(1000 * cores, gibibytes * 2**30) for cores, gibibytes in ((16, 64), (32, 128), (64, 256), (32, 64))]
-NODE_COUNT, PODS_MAX = 500, 110
-# The loops have no other scores. With this weight, those of the default profile only break ties, so both sides reach the same best score.
+NODE_SIZES = [(1000 * cores, gibibytes * 2**30) for cores, gibibytes in ((16, 64), (32, 128), (64, 256), (32, 64))]
+NODE_COUNT = 500
+PODS_MAX = 110  # per node
+# The engine also runs the default score plugins, which the loops lack. This weight is so large that those only break ties.
 WEIGHT = 10_000
 
 
 def best_fit(cpu_left: Any, cpu: Any, memory_left: Any, memory: Any) -> Any:
+    """Return the score of one node, or of arrays of nodes: 100 if the Pod fills it, and near 0 if it stays almost empty."""
     return 100 - 50 * (cpu_left / cpu + memory_left / memory)
 
 
@@ -32,7 +38,8 @@ class ScalarBestFit(ScalarPlugin):
 
     def score_node(self, pod: dict[str, Any], node: Any) -> int:
         requests = pod_requests(pod["spec"])
-        cpu_left, memory_left = node.free("cpu") - requests["cpu"], node.free("memory") - requests["memory"]
+        cpu_left = node.free("cpu") - requests["cpu"]
+        memory_left = node.free("memory") - requests["memory"]
         return int(best_fit(cpu_left, node.allocatable("cpu"), memory_left, node.allocatable("memory")))
 
 
@@ -49,15 +56,22 @@ class NumpyBestFit(Plugin):
 
     def score(self, state: Amounts, rows: Any) -> Any:
         table = self.table
+        cpu_request, memory_request = state
         cpu, memory = table.column("cpu"), table.column("memory")
-        size, used = table.take(table.allocatable_NR, rows), table.take(table.used_NR, rows)
-        cpu_left, memory_left = size[:, cpu] - used[:, cpu] - state[0], size[:, memory] - used[:, memory] - state[1]
+        size = table.take(table.allocatable_NR, rows)
+        used = table.take(table.used_NR, rows)
+        cpu_left = size[:, cpu] - used[:, cpu] - cpu_request
+        memory_left = size[:, memory] - used[:, memory] - memory_request
         return best_fit(cpu_left, size[:, cpu], memory_left, size[:, memory])
 
 
 def python_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int]) -> list[int]:
-    """Return the best score of each Pod. The Pod goes to its ``chosen`` node, so that ties do not lead the two sides apart."""
-    free, best_scores = [[*size, PODS_MAX] for size in sizes], []
+    """Score all nodes for each Pod, and return the best scores. Assert that the node which the engine has ``chosen`` has that score.
+
+    The Pod then goes to the engine's node, since the loop might break a tie in another way.
+    """
+    free = [[*size, PODS_MAX] for size in sizes]  # each node's CPU, memory and number of Pods
+    best_scores = []
     for (cpu, memory), row in zip(requests, chosen):
         scores = [
             int(best_fit(left[0] - cpu, size[0], left[1] - memory, size[1])) if left[0] >= cpu and left[1] >= memory and left[2] else -1
@@ -70,11 +84,15 @@ def python_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int]
 
 
 def numpy_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int]) -> list[int]:
-    """The same in numpy."""
+    """Do what ``python_loop`` does, in numpy."""
     cpu_N, memory_N = np.array(sizes).T.copy()
-    free_cpu_N, free_memory_N, free_pods_N, best_scores = cpu_N.copy(), memory_N.copy(), np.full(len(sizes), PODS_MAX), []
+    free_cpu_N = cpu_N.copy()
+    free_memory_N = memory_N.copy()
+    free_pods_N = np.full(len(sizes), PODS_MAX)
+    best_scores = []
     for (cpu, memory), row in zip(requests, chosen):
-        cpu_left_N, memory_left_N = free_cpu_N - cpu, free_memory_N - memory
+        cpu_left_N = free_cpu_N - cpu
+        memory_left_N = free_memory_N - memory
         fits_N = (cpu_left_N >= 0) & (memory_left_N >= 0) & (free_pods_N > 0)
         scores_N = np.where(fits_N, best_fit(cpu_left_N, cpu_N, memory_left_N, memory_N), -1)
         best_scores.append(int(scores_N[scores_N.argmax()]))
@@ -85,7 +103,7 @@ def numpy_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int])
     return best_scores
 
 
-# The row's name -> the plugin, the loop, and the number of Pods.
+# The name of a row of the results -> the plugin, the loop, and the number of Pods.
 CASES = {
     "Best fit as a `ScalarPlugin`": (ScalarBestFit, python_loop, 300),
     "Best fit as a numpy `Plugin`": (NumpyBestFit, numpy_loop, 3000),
@@ -93,13 +111,13 @@ CASES = {
 
 
 def seconds_per_pod(plugin: type[Plugin], loop: Callable[..., list[int]], pod_count: int, rounds: int) -> tuple[Seconds, Seconds]:
-    """Return the times of the engine and of the loop, which checks that each Pod got a node with the best score."""
+    """Return each round's CPU seconds per Pod, for the engine and for the loop."""
     draw = Random(1).randint
-    sizes = [SIZES[number % len(SIZES)] for number in range(NODE_COUNT)]
+    sizes = [NODE_SIZES[number % len(NODE_SIZES)] for number in range(NODE_COUNT)]
     requests = [(100 * draw(1, 40), 128 * MEBIBYTE * draw(1, 64)) for _ in range(pod_count)]  # 2,560 shapes, so few results are shared
     nodes = [builders.node(str(row), cpu=f"{cpu}m", memory=str(memory), pods=str(PODS_MAX)) for row, (cpu, memory) in enumerate(sizes)]
     pods = [builders.pod(f"pod-{number}", cpu=f"{cpu}m", memory=str(memory)) for number, (cpu, memory) in enumerate(requests)]
-    chosen: list[int] = []
+    chosen: list[int] = []  # the engine's node for each Pod, which the loop checks
 
     def in_engine() -> float:
         engine = SchedulingEngine(scheduler_plugins=[plugin])

@@ -14,4 +14,4 @@ def test_both_plugins_choose_as_their_loops():
 @pytest.mark.parametrize("loop", [plugins.python_loop, plugins.numpy_loop])
 def test_a_loop_notices_a_worse_node(loop):
     with pytest.raises(AssertionError):
-        loop(plugins.SIZES, [(8000, 2**30)], chosen=[2])
+        loop(plugins.NODE_SIZES, [(8000, 2**30)], chosen=[2])

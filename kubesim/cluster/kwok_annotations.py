@@ -1,6 +1,7 @@
-"""Warn of kwok's annotations that no Stage reads, such as ``pod-complete.stage.kwok.x-k8s.io/delay``.
+"""Warn about kwok annotations that have no effect, such as ``pod-complete.stage.kwok.x-k8s.io/delay`` without its Stage.
 
-kwok's own installation has Stages that read them, so manifests that were written for it often come without those.
+kwok is another cluster simulator. Its annotations mean nothing by themselves: a *Stage*, which is kwok's rule for changing an object's
+status, must read them. kwok is installed with such Stages, so manifests that were written for it often have only the annotations.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,29 +14,30 @@ from kubesim.cluster.applied_nodes import stages_of
 from kubesim.cluster.decode import Decoded
 from kubesim.cluster.workload_checks import TEMPLATES
 
-DOMAIN = "kwok.x-k8s.io/"
+KWOK_DOMAIN = "kwok.x-k8s.io/"
 
 
 def unread_annotation_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterator[Problem]:
-    """Yield a warning for each such annotation, at the first of ``objects`` that has it."""
+    """Yield one warning for each annotation key that no Stage mentions. It points to the first of ``objects`` that has the key."""
     first_by_key: dict[str, Decoded] = {}
     for each in objects:
         for key in _kwok_keys(each):
             first_by_key.setdefault(key, each)
     if not first_by_key:
         return
-    stage_specs = str([stage.get("spec") for stage in stages_of(apiserver, objects)])
+    # A Stage can name an annotation in a selector, an expression or a template, so search all of its text.
+    stages_text = str([stage.get("spec") for stage in stages_of(apiserver, objects)])
     for key, each in first_by_key.items():
-        if key not in stage_specs:
+        if key not in stages_text:
             remedy = "apply kwok's Stages too, from pod-ready on, or use a kubesim.dev/ annotation, such as kubesim.dev/run-for"
             yield each.item.warning(f"annotation {key} has no effect, since no Stage names it; {remedy}")
 
 
 def _kwok_keys(decoded: Decoded) -> list[str]:
-    """Return the keys of kwok's annotations on a Node, a Pod or a Pod template."""
+    """Return the keys of kwok's annotations on a Node, a Pod or a Pod template, except the one that marks a node as kwok's."""
     resource = decoded.key[0]
     if resource != "nodes" and resource not in TEMPLATES:
         return []
     annotated = value_at(decoded.object, TEMPLATES.get(resource, "")) or {}
     annotations = (annotated.get("metadata") or {}).get("annotations") or ()
-    return [key for key in annotations if DOMAIN in key and key != KWOK_ANNOTATION]
+    return [key for key in annotations if KWOK_DOMAIN in key and key != KWOK_ANNOTATION]

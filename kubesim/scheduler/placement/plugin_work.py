@@ -1,4 +1,7 @@
-"""``PluginWork``: how many nodes a custom plugin computes for each attempt, and which Pods share its results."""
+"""``PluginWork`` shows why a custom plugin is slow: for how many nodes it is called, and which Pods can share its cached results.
+
+A plugin's *signature* of a Pod consists of the Pod's fields that it reads. An *attempt* is one try to schedule one Pod.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
@@ -12,16 +15,18 @@ WHOLE_POD = "*"
 
 @dataclass(frozen=True)
 class PluginWork:
-    """What a custom plugin has cost. Pods with equal signatures share its results, so the fewer signatures, the fewer nodes.
+    """The work that a custom plugin has done.
+
+    Pods with equal signatures share its cached results. A plugin that reads a Pod's name, for example, runs on all nodes for each Pod.
 
     Attributes:
-        filtered_nodes: The mean number of nodes for which its filter was computed, per attempt of a profile that has the plugin. That
-            includes explanations, and the checks of cached results.
+        filtered_nodes: The mean number of nodes on which its filter ran, per scheduling attempt of the profiles that have the plugin.
+            That includes the calls that explain a rejection, and those that check cached results.
         scored_nodes: The same for its score.
         signature_fields: The fields of the Pod that its signature consists of, such as ``"metadata.labels.team"``. ``"*"`` is the
             whole Pod. None if the plugin defines ``signature`` itself, or shares no results.
-        shares_results: False if its results are never shared: it has ``pre_filter`` or ``pre_score`` and no signature, or a cached
-            result was out of date.
+        shares_results: False if its results are never shared: it has ``pre_filter`` or ``pre_score`` but no ``signature``, or a check
+            has found a cached result out of date.
     """
 
     filtered_nodes: float
@@ -43,31 +48,35 @@ class PluginWork:
 
 
 def work_by_plugin(profiles: Iterable[tuple[Sequence[Plugin], int]]) -> dict[str, PluginWork]:
-    """Return the work of the plugins that filter or score, given the custom plugins and the number of attempts of each profile."""
-    instances: defaultdict[str, list[Plugin]] = defaultdict(list)
+    """Return the work of each custom plugin that filters or scores, by its name.
+
+    ``profiles`` has a pair for each scheduler profile: its custom plugins, and its number of attempts.
+    """
+    instances_by_name: defaultdict[str, list[Plugin]] = defaultdict(list)  # each profile has its own instance of a plugin
     attempt_counts: Counter[str] = Counter()
     for plugins, attempt_count in profiles:
         for plugin in plugins:
             if plugin.checks and {"filter", "score"}.intersection(plugin.extends):
-                instances[plugin.name].append(plugin)
+                instances_by_name[plugin.name].append(plugin)
                 attempt_counts[plugin.name] += attempt_count
-    return {name: _work_of(plugins, max(attempt_counts[name], 1)) for name, plugins in instances.items()}
+    return {name: _work_of(instances, max(attempt_counts[name], 1)) for name, instances in instances_by_name.items()}
 
 
 def _work_of(instances: Sequence[Plugin], attempt_count: int) -> PluginWork:
-    filtered_counts, scored_counts, paths = zip(*map(_counts_and_paths, instances))
-    fields = tuple(sorted({path or WHOLE_POD for each in paths for path in each}))
+    filtered_counts, scored_counts, paths_by_instance = zip(*map(_counts_and_paths, instances))
+    fields = tuple(sorted({path or WHOLE_POD for paths in paths_by_instance for path in paths}))
     shares_results = all(plugin.checks.audit.shares_results for plugin in instances)
-    has_known_signature = shares_results and type(instances[0]).signature in (Plugin.signature, ScalarPlugin.signature)
+    inherits_signature = type(instances[0]).signature in (Plugin.signature, ScalarPlugin.signature)
     return PluginWork(
         filtered_nodes=sum(filtered_counts) / attempt_count,
         scored_nodes=sum(scored_counts) / attempt_count,
-        signature_fields=fields if has_known_signature else None,
+        signature_fields=fields if shares_results and inherits_signature else None,
         shares_results=shares_results,
     )
 
 
 def _counts_and_paths(plugin: Plugin) -> tuple[int, int, list[str]]:
+    """Return the nodes that one instance has filtered and scored, and the paths of the Pod fields that it has read ("" for all)."""
     filtered_count, scored_count, paths = plugin._kubesim_work() if isinstance(plugin, ScalarPlugin) else (0, 0, [])
-    # A ``ScalarPlugin`` counts its own calls, unless its author has replaced the method that makes them.
+    # ``checks`` has the counts of a numpy plugin, and of a ``ScalarPlugin`` that overrides ``filter`` or ``score``.
     return filtered_count or plugin.checks.filtered_count, scored_count or plugin.checks.scored_count, paths
