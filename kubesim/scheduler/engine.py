@@ -528,7 +528,7 @@ class SchedulingEngine(EngineState):
             rejected += placer.compiled.rejected_count
             preempting += placer.compiled.preempting_count
             if placer.python_counts:
-                python += placer.python_counts
+                python.update(placer.python_counts)
         profiles = ((self.frameworks[name].custom, placer.attempt_count) for name, placer in self.placers.items())
         plugins = work_by_plugin(profiles) if self._plugins else NO_PLUGINS
         return Routes(placed, rejected, preempting, python=dict(python.most_common()) if python else {}, plugins=plugins)

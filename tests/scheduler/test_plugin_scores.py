@@ -2,7 +2,10 @@
 
 import copy
 import pickle
+from collections import OrderedDict
 from dataclasses import astuple, replace
+from types import SimpleNamespace
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -118,6 +121,43 @@ def test_a_node_view_can_be_subclassed_and_checks_its_row():
     assert Used(engine.table, 0).used() == 2000
     with pytest.raises(IndexError):
         NodeView(engine.table, 10**6).free("cpu")
+
+
+def test_the_methods_of_a_node_view_can_be_mocked_with_autospec():
+    engine = engine_of(ScalarPlugin, score_node=lambda self, pod, node: node.free("pods") and 1)
+    with mock.patch.object(NodeView, "free", autospec=True, side_effect=NodeView.free) as spy:
+        engine.schedule(pod("a", "1"))
+    assert [call.args[0].name for call in spy.call_args_list] == ["plain", "low", "high"]
+    with pytest.raises(TypeError, match="resource"):
+        mock.create_autospec(NodeView, instance=True).allocatable()
+
+
+def test_the_copy_of_a_node_view_has_the_slots_of_its_subclass():
+    class Tagged(NodeView):
+        __slots__ = ("tag",)
+
+    view = Tagged(engine_of(ScalarTier).table, 1)
+    view.tag = "spot"
+    assert (copy.copy(view).tag, copy.copy(view).name) == ("spot", "low")
+
+
+def test_a_checked_method_has_a_name():
+    names = []
+    engine = engine_of(ScalarPlugin, score_node=lambda self, pod, node: names.append(self.score_node.__name__) or 1)
+    engine.schedule(pod("a", "1"))
+    assert set(names) == {"<lambda>"}
+
+
+def test_a_plugin_with_a_fake_handle_can_be_copied():
+    plugin = ScalarTier({}, SimpleNamespace(table=None, objects=None, gangs=None, nominator=None))
+    assert copy.deepcopy(plugin).score_node({}, SimpleNamespace(labels={"tier": "7"})) == 7
+
+
+def test_the_requests_of_a_spec_that_is_no_plain_dict_follow_its_changes():
+    spec = OrderedDict(pod("a", "1")["spec"])
+    assert pod_requests(spec)["cpu"] == 1000
+    spec["overhead"] = {"cpu": "1"}
+    assert pod_requests(spec)["cpu"] == 2000
 
 
 def test_a_subclass_may_replace_filter_row():

@@ -5,6 +5,8 @@ always hit. The call overhead is thus most of the cost, which is why this module
 ``tests/api/reference_memo.py``.
 """
 
+cimport cython
+
 from contextlib import contextmanager
 from itertools import islice
 from weakref import WeakValueDictionary
@@ -98,22 +100,37 @@ cdef class IdentityMemo:
         self.objects.clear()
 
 
+@cython.final
 cdef class SpecMemo:
     """Caches a function of a Pod spec's resource fields by the identity of those fields. At most ``size_max`` results are kept.
 
     An entry is (containers, initContainers, resources, overhead, result). It keeps ``containers`` alive, so that the address in its key is
     not reused.
+
+    A scheduler plugin passes the same view of a spec (scheduler/pod_views.pyx) once for each node, and a view's lookups are slow. So the
+    last spec that has a true ``is_immutable`` is recognized by its own identity.
     """
 
     cdef object function
     cdef Py_ssize_t size_max
     cdef dict entries
+    cdef tuple last_immutable  # (spec, result), or None
 
     def __cinit__(self, function not None, Py_ssize_t size_max):
         self.function, self.size_max, self.entries = function, size_max, module_cache()
 
-    def of(self, spec):
+    def of(self, spec, /):
         """Return ``function(spec)``."""
+        if type(spec) is dict:
+            return self.look_up(spec)
+        if self.last_immutable is not None and self.last_immutable[0] is spec:
+            return self.last_immutable[1]
+        result = self.look_up(spec)
+        if getattr(spec, "is_immutable", False):
+            self.last_immutable = (spec, result)
+        return result
+
+    cdef inline object look_up(self, spec):
         containers = spec.get("containers")
         cdef object address = <Py_ssize_t> <void*> containers
         cdef tuple entry = self.entries.get(address)

@@ -1,8 +1,11 @@
-# cython: wraparound=True, boundscheck=True
-"""What runs for each node on behalf of a ``ScalarPlugin``: the view of the node, the call, and the check of its result.
+# cython: wraparound=True, boundscheck=True, binding=False, embedsignature.format=clinic
+"""The loop that calls a ``ScalarPlugin``'s ``filter_node`` or ``score_node`` once for each node, and the ``NodeView`` that it passes.
 
-A row is a node's index in the node table. The reference implementation is in tests/property/scheduler/plain_plugins.py.
+Both are compiled, because in Python they would cost more than a typical plugin's own code. A *row* is a node's index in the scheduler's
+node table. The reference implementation is in tests/property/scheduler/plain_plugins.py.
 """
+
+# With ``binding=False`` the functions are built-ins, which Python calls faster. The format ``clinic`` gives those their signatures.
 
 cimport cython
 from cpython.object cimport PyObject
@@ -17,12 +20,19 @@ cdef extern from "Python.h":
 
 
 cdef class NodeReader:
-    """The compiled part of ``NodeView``, which adds ``_column`` and ``_FULL_NAMES`` for the resources that the table does not list."""
+    """The base class of ``NodeView``. That class supplies ``_FULL_NAMES`` and ``_column``, which resolve unknown resource names."""
 
-    cdef public object _table, _row
+    cdef public object _table
+    cdef public Py_ssize_t _row
+    # The table's amounts, and its column for each resource name. Both are None until the first amount is read.
+    cdef Rows amounts
+    cdef dict column_of
 
     def __getstate__(self):
-        return getattr(self, "__dict__", None), {"_table": self._table, "_row": self._row}
+        # ``copy.copy`` sees a subclass's attributes and slots, but not compiled fields.
+        state = object.__getstate__(self)
+        attributes, slots = state if isinstance(state, tuple) else (state, {})
+        return attributes, {**slots, "_table": self._table, "_row": self._row}
 
     @property
     def name(self):
@@ -39,113 +49,132 @@ cdef class NodeReader:
         """The bound and assumed Pods on the node, in the order they were added. Do not change them."""
         return [info.obj for info in self._table.pods[self._row].values()]
 
-    def allocatable(self, resource):
-        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of others, "gpu" and "pods" too."""
-        if resource == "pods":
-            return int(self._table.pod_count_max_N[self._row])
-        return amount_of(self, resource, is_free=False)
 
-    def free(self, resource):
-        """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
-        if resource == "pods":
-            return self.allocatable(resource) - len(self._table.pods[self._row])
-        return amount_of(self, resource, is_free=True)
+def allocatable_amount(NodeReader node not None, resource, /):
+    """Implement ``NodeView.allocatable``."""
+    if resource == "pods":
+        return int(node._table.pod_count_max_N[node._row])
+    cdef Py_ssize_t column = find_column(node, resource)
+    return node.amounts.allocatable_NR[node._row, column]
 
 
-cdef object amount_of(NodeReader node, resource, bint is_free):
-    cdef dict columns = node._table.columns.index_of
-    found = columns.get(resource)
-    if found is None:
-        found = columns.get(node._FULL_NAMES.get(resource))
-    cdef Py_ssize_t column = node._column(resource) if found is None else found  # first, since adding a column may replace the arrays
-    cdef Rows rows = <Rows?> node._table.rows
-    cdef Py_ssize_t row = node._row
-    return rows.allocatable_NR[row, column] - (rows.used_NR[row, column] if is_free else 0)
+def free_amount(NodeReader node not None, resource, /):
+    """Implement ``NodeView.free``."""
+    if resource == "pods":
+        return node.allocatable(resource) - len(node._table.pods[node._row])
+    cdef Py_ssize_t column = find_column(node, resource)
+    return node.amounts.allocatable_NR[node._row, column] - node.amounts.used_NR[node._row, column]
+
+
+cdef inline Py_ssize_t find_column(NodeReader node, resource) except -1:
+    """Return a resource's column in ``node.amounts``. Call this before reading those: a new column may replace their arrays."""
+    if node.amounts is None:
+        node.column_of = node._table.columns.index_of
+        node.amounts = <Rows?> node._table.rows
+    column = node.column_of.get(resource)
+    if column is None:
+        column = node.column_of.get(node._FULL_NAMES.get(resource))
+    return node._column(resource) if column is None else column
 
 
 @cython.final
 cdef class TypeChecked:
-    """Calls ``method``, and raises the exception ``error(result)`` if its result is "" or has none of the ``types``."""
+    """Wraps a plugin's method. A call raises ``make_error(result)`` if the result is "", or has none of the allowed ``types``."""
 
-    cdef object method, error
+    cdef object method, make_error
     cdef tuple types
 
-    def __cinit__(self, method, tuple types not None, error):
-        self.method, self.types, self.error = method, types, error
+    def __cinit__(self, method, tuple types not None, make_error):
+        self.method = method
+        self.types = types
+        self.make_error = make_error
 
     def __call__(self, *arguments):
-        return self.checked(self.method(*arguments))
+        return self.check(self.method(*arguments))
 
-    cdef inline object checked(self, result):
+    def __getattr__(self, name):
+        return getattr(self.method, name)  # such as ``__name__``, which a decorator may read
+
+    cdef inline object check(self, result):
         if type(result) is str and not result:
-            raise self.error(result)
-        for each in self.types:  # far cheaper than ``isinstance``
-            if type(result) is each:
+            raise self.make_error(result)
+        # Comparing exact types first is far cheaper than ``isinstance``.
+        for allowed in self.types:
+            if type(result) is allowed:
                 return result
         if not isinstance(result, self.types):
-            raise self.error(result)
+            raise self.make_error(result)
         return result
 
 
 @cython.final
+@cython.auto_pickle(True)  # a unit test may copy its plugin
 cdef class NodeCalls:
-    """Calls a plugin's ``filter_node`` or ``score_node`` for rows, in their order. A row without a node gets 0.
+    """Calls one plugin's ``filter_node`` or ``score_node`` for some rows, in their order. A row whose node is gone gets the result 0.
 
     Args:
         view_class: ``NodeView``.
-        reads: The ``Reads`` that the views of Pods fill.
+        reads: The record of what the plugin has read of Pods; see pod_views.pyx.
 
     Attributes:
-        reasons: What ``filter_node`` has returned for the codes 1, 2 and so on.
+        reasons: The distinct reasons that ``filter_node`` has returned. The first has the code 1.
+        filtered_count, scored_count: The number of nodes for which each method was called.
     """
 
     cdef object view_class, reads
-    cdef dict code_of
+    cdef dict code_by_reason
     cdef readonly list reasons
-    cdef readonly int64_t filtered_count, scored_count  # nodes
+    cdef readonly int64_t filtered_count, scored_count
 
-    def __cinit__(self, view_class, reads):
-        self.view_class, self.reads = view_class, reads
-        self.code_of, self.reasons = {}, []
+    def __init__(self, view_class, reads):
+        self.view_class = view_class
+        self.reads = reads
+        self.code_by_reason = {}
+        self.reasons = []
 
-    def codes(self, table, method, pod, list rows not None):
+    def codes(self, table, filter_node, pod, list rows not None):
         """Return the code of each row's reason, which is 0 where the Pod fits."""
-        cdef list nodes = table.nodes, codes = []
+        cdef list nodes = table.nodes
+        cdef list codes = []
         cdef NodeReader node = None
+        cdef Py_ssize_t row
         for row in rows:
             reason = None
             if nodes[row] is not None:
                 node = self.view_of(table, row, node)
                 self.filtered_count += 1
-                reason = self.call(method, pod, node, is_score=False)
-            codes.append(0 if reason is None else self.code(reason))
+                reason = self.call(filter_node, pod, node, is_score=False)
+            codes.append(0 if reason is None else self.code_of(reason))
         return codes
 
-    def scores(self, table, method, pod, list rows not None):
+    def scores(self, table, score_node, pod, list rows not None):
         """Return the raw score of each row, as an int or a float."""
-        cdef list nodes = table.nodes, scores = []
+        cdef list nodes = table.nodes
+        cdef list scores = []
         cdef NodeReader node = None
+        cdef Py_ssize_t row
         for row in rows:
             score = 0
             if nodes[row] is not None:
                 node = self.view_of(table, row, node)
                 self.scored_count += 1
-                score = self.call(method, pod, node, is_score=True)
+                score = self.call(score_node, pod, node, is_score=True)
             scores.append(score if isinstance(score, int) else float(score))
         return scores
 
-    cdef inline object code(self, reason):
-        code = self.code_of.get(reason)
+    cdef inline object code_of(self, reason):
+        code = self.code_by_reason.get(reason)
         if code is None:
             self.reasons.append(reason)
-            code = self.code_of[reason] = len(self.reasons)
+            code = self.code_by_reason[reason] = len(self.reasons)
         return code
 
-    cdef inline NodeReader view_of(self, table, row, NodeReader last):
-        """Return a view of a row. It is the caller's ``last`` view, unless the plugin has kept that."""
-        cdef bint is_kept = Py_REFCNT(<PyObject *> last) > 1
-        cdef NodeReader node = <NodeReader?> self.view_class.__new__(self.view_class) if last is None or is_kept else last
-        node._table, node._row = table, row
+    cdef inline NodeReader view_of(self, table, Py_ssize_t row, NodeReader previous):
+        """Return a view of a row. To save an allocation, it reuses the ``previous`` row's view, unless the plugin has kept that."""
+        cdef bint is_reusable = previous is not None and Py_REFCNT(<PyObject *> previous) == 1  # only the loop refers to it
+        cdef NodeReader node = previous if is_reusable else <NodeReader?> self.view_class.__new__(self.view_class)
+        node._table = table
+        node._row = row
         return node
 
     cdef inline object call(self, method, pod, node, bint is_score):
@@ -154,21 +183,26 @@ cdef class NodeCalls:
         except Exception:
             if not isinstance(pod, View):
                 raise
-        return self.call_with_plainer_pod(method, pod, node, is_score)
+        return self.retry_with_plainer_pod(method, pod, node, is_score)
 
-    cdef object call_with_plainer_pod(self, method, pod, node, bint is_score):
-        """A method that has failed may need real dicts and lists, so give it those of the spec, and then all."""
+    cdef object retry_with_plainer_pod(self, method, pod, node, bint is_score):
+        """Call a method again that has raised on a view of a Pod. It may need real dicts and lists, as orjson does.
+
+        The first retry passes the real spec, and the second the real Pod. That part then counts as read entirely.
+        """
         reads = self.reads["spec"] if isinstance(pod["spec"], View) else self.reads
-        was_whole, reads.is_whole = reads.is_whole, True
+        was_whole = reads.is_whole
+        reads.is_whole = True
         try:
             return self.call(method, self.reads.view(pod.value), node, is_score)
         except Exception:
-            if is_score:  # the view was not the cause, and scheduling may go on, so keep the signature narrow
+            # The view was not the cause. Scheduling goes on if a score raised on an infeasible node, so let Pods share results again.
+            if is_score:
                 reads.is_whole = was_whole
             raise
 
 
 cdef inline object call_once(method, pod, node):
-    if type(method) is TypeChecked:  # this spares a tuple of arguments
-        return (<TypeChecked> method).checked((<TypeChecked> method).method(pod, node))
+    if type(method) is TypeChecked:  # unwrapping it saves a tuple of arguments
+        return (<TypeChecked> method).check((<TypeChecked> method).method(pod, node))
     return method(pod, node)

@@ -1,11 +1,12 @@
 # cython: nonecheck=True
-"""Find out which parts of a Pod a plugin reads, so that Pods which differ only elsewhere can share its results.
+"""Record which fields of a Pod a ``ScalarPlugin`` reads, so that Pods which differ only in other fields can share its results.
 
-The plugin gets a *view* of the Pod: a dict or list whose lookups are recorded in a tree of ``Reads``, and yield views in turn. A value
-that is iterated, compared or copied counts as a whole.
+The plugin gets a *view* in place of the Pod: a dict or list that records each lookup in a tree of ``Reads``, and returns views of the
+nested dicts and lists. After ``pod["metadata"]["labels"].get("team")``, for example, all Pods of one team share their results.
+A value that is iterated, compared or copied is read *as a whole*: every field in it counts.
 
-Compiled code such as orjson reads a dict or list without calling its methods. So each view also holds an item that no such code accepts,
-and the caller answers the error by counting more of the Pod as a whole.
+Compiled code such as orjson reads a dict or list without calling its methods, so nothing could be recorded. Each view therefore holds
+an extra item, ``UNREADABLE``, that makes such code raise. node_calls.pyx then calls the plugin again with real dicts and lists.
 
 The reference implementation is in tests/property/scheduler/plain_pod_views.py.
 """
@@ -13,12 +14,15 @@ The reference implementation is in tests/property/scheduler/plain_pod_views.py.
 cimport cython
 
 cpdef enum:
-    KEYS_MAX = 64  # a value of which more keys are read counts as a whole
+    KEYS_MAX = 64  # if more keys of one value are looked up, it counts as read as a whole
 
 
 @cython.final
 cdef class Reads(dict):
-    """The keys of one value that were ever looked up, each with the reads of its own value."""
+    """What a plugin has read of one field, in any Pod so far. It maps each key or index that was looked up to the ``Reads`` of its value.
+
+    Looking up a key here records it. ``is_whole`` is true once the field has been read as a whole.
+    """
 
     cdef public bint is_whole
 
@@ -27,8 +31,11 @@ cdef class Reads(dict):
         return Reads() if self.is_whole else self.setdefault(key, Reads())
 
     cpdef object part_of(self, value):
-        """Return what was read of a value, as JSON. A value that counts as a whole is in a list, and a missing one is None."""
-        if self.takes_whole(value):
+        """Return the recorded parts of a value, for the plugin's signature. Whole values are wrapped in a list, and missing ones are None.
+
+        If the keys "a" and "b" were looked up, the part of ``{"a": 1, "c": 2}`` is ``{"a": [1], "b": None}``.
+        """
+        if self.counts_as_whole(value):
             return [value]
         cdef dict parts = {}
         for key, reads in self.items():
@@ -37,24 +44,29 @@ cdef class Reads(dict):
         return parts
 
     cpdef object view(self, value):
-        """Return a view of a value, or the value itself if it counts as a whole."""
-        cdef DictLookups of_dict
-        cdef ListLookups of_list
-        if self.takes_whole(value):
+        """Return a view that records its lookups here, or the value itself if there is nothing to record."""
+        cdef DictLookups dict_view
+        cdef ListLookups list_view
+        if self.counts_as_whole(value):
             return value
         if isinstance(value, dict):
-            of_dict = _DictView({**value, UNREADABLE: None})
-            of_dict.value, of_dict.reads, of_dict.children = value, self, {}
-            return of_dict
-        of_list = _ListView([*value, UNREADABLE])
-        of_list.value, of_list.reads, of_list.children = value, self, {}
-        return of_list
+            dict_view = _DictView({**value, UNREADABLE: None})
+            dict_view.value = value
+            dict_view.reads = self
+            dict_view.children = {}
+            return dict_view
+        list_view = _ListView([*value, UNREADABLE])
+        list_view.value = value
+        list_view.reads = self
+        list_view.children = {}
+        return list_view
 
-    cdef inline bint takes_whole(self, value) except -1:
+    cdef inline bint counts_as_whole(self, value) except -1:
+        """A scalar, and an empty dict or list, have no parts to tell apart."""
         return self.is_whole or not isinstance(value, (dict, list)) or not value
 
     def paths(self, str prefix=""):
-        """Return the path of each value that was read, such as ``spec.containers[0].image``. That of this value is ``prefix``."""
+        """Return the path of each field that was read, such as ``spec.containers[0].image``. ``prefix`` is this field's own path."""
         if self.is_whole or not self:
             return [prefix]
         found = []
@@ -70,22 +82,23 @@ class _Unreadable:
 
 
 cdef object UNREADABLE = _Unreadable()
+cdef object NOT_CACHED = object()
 
 
 cdef inline object child_of(value, Reads reads, dict children, key):
-    """Look up a key or an index in the value of a view, and record that."""
-    if not isinstance(key, (str, int)):
+    """Record the lookup of ``value[key]``, and return a view of the result. ``children`` caches those views."""
+    if not isinstance(key, (str, int)):  # such as a slice
         reads.is_whole = True
         return value[key]
-    child = children.get(key, UNREADABLE)
-    if child is UNREADABLE:
+    child = children.get(key, NOT_CACHED)
+    if child is NOT_CACHED:
         child = (<Reads?> (<object> reads)[key]).view(value[key])
         children[key] = child
     return child
 
 
 cdef class DictLookups(dict):
-    """The methods of a dict's view that read a single key."""
+    """The compiled base class of a dict's view, with the methods that read a single key. ``View`` explains the fields."""
 
     cdef public object value
     cdef public Reads reads
@@ -106,7 +119,7 @@ cdef class DictLookups(dict):
 
 
 cdef class ListLookups(list):
-    """The method of a list's view that reads a single item."""
+    """The compiled base class of a list's view, with the method that reads a single item."""
 
     cdef public object value
     cdef public Reads reads
@@ -117,13 +130,21 @@ cdef class ListLookups(list):
 
 
 class View:
-    """A dict or list that is not empty. It stands for ``value``, has its ``reads``, and the results of its lookups in ``children``."""
+    """The view of a dict or list that is not empty.
+
+    Attributes:
+        value: The real dict or list.
+        reads: Where its lookups are recorded.
+        children: The results of its lookups so far, by key.
+    """
+
+    is_immutable = True  # its lookups always give the same results, on which ``SpecMemo`` relies
 
     def __bool__(self):
         return True
 
     def whole(self):
-        """Return the value, all of which now counts as read."""
+        """Return the real value, and record that it was read as a whole."""
         self.reads.is_whole = True
         return self.value
 
@@ -132,7 +153,7 @@ class View:
 
 
 class _DictView(View, DictLookups):
-    setdefault = DictLookups.get
+    setdefault = DictLookups.get  # Pods are read-only
 
 
 class _ListView(View, ListLookups):
@@ -140,7 +161,9 @@ class _ListView(View, ListLookups):
         return other + self.whole()
 
 
-def _on_whole(name):
+def _reading_whole(name):
+    """Return a view's method that calls the real value's method of this name, and so reads that value as a whole."""
+
     def method(view, *arguments):
         return getattr(view.whole(), name)(*[each.whole() if isinstance(each, View) else each for each in arguments])
 
@@ -153,4 +176,4 @@ for _view, _names in (
     (_ListView, f"{_SHARED} __contains__ index count __add__ __mul__ __rmul__ __lt__ __le__ __gt__ __ge__"),
 ):
     for _name in _names.split():
-        setattr(_view, _name, _on_whole(_name))
+        setattr(_view, _name, _reading_whole(_name))

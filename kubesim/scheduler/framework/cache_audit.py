@@ -52,7 +52,7 @@ class CacheAudit:
 
         Uses after a new rejection have their own schedule: a limit that a plugin counts by itself shows first when it is reached.
         """
-        has_new_rejection = new_codes_K is not None and any(new_codes_K[:SEARCHED_ROWS_MAX].tolist())
+        has_new_rejection = new_codes_K is not None and any(new_codes_K[:SEARCHED_ROWS_MAX])
         return next(self._rejection_schedule if has_new_rejection else self._filter_schedule)
 
     def holds(self, point: str, cached_N: Any, compute: Callable[[Any, Any], Any], state: Any) -> bool:

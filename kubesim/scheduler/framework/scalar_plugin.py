@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 import numpy as np
 import orjson
 
-from kubesim._core.scheduler.node_calls import NodeCalls, NodeReader
+from kubesim._core.scheduler.node_calls import NodeCalls, NodeReader, allocatable_amount, free_amount
 from kubesim._core.scheduler.row_results import int_array, score_array
 from kubesim.api.gpus import GPU
 from kubesim.errors import PluginError
@@ -71,6 +71,16 @@ class NodeView(NodeReader):
     def object(self) -> Object:
         """A copy of the Node."""
         return self._table.copies.node(self._row) or {}
+
+    # These two are Python functions, because ``unittest.mock``'s autospec does not treat a compiled one as a method.
+
+    def allocatable(self, resource: str) -> int:
+        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of others, "gpu" and "pods" too."""
+        return allocatable_amount(self, resource)
+
+    def free(self, resource: str) -> int:
+        """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
+        return free_amount(self, resource)
 
     def _column(self, resource: str) -> int:
         """Add a resource's column to the node table. Raise PluginError for an impossible name, which would otherwise read as 0."""

@@ -206,7 +206,7 @@ class SchedulingLoop:
         if self.batches.may_pause:
             self.paused_pod, self.batches.is_busy = queued, True
             self.on_pause()
-        elif required_count := self._required_gang_size(queued.info):
+        elif queued.info.facts.group and (required_count := self._required_gang_size(queued.info)):
             return self._attempt_gang(queued, required_count)
         elif self.config.cycle_ns:
             self.batches.is_busy = True

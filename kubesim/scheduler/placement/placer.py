@@ -3,7 +3,7 @@
 Each method asks the compiled cycle first. If that gives up, the ``Scanner`` and the numpy plugins answer.
 """
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable
 
 from kubesim._core.scheduler.availability import AvailabilityCache
@@ -61,13 +61,13 @@ class Placer:
         planner = self.scanner.planner
         self._source = CycleSource(framework, stream, self.scanner.fixed_plan, planner.own_plan)
         self.compiled = CompiledCycle(self._source, availability, planner.relations, filters_gpus=framework.gpu_devices is not None)
-        self.python_counts: Counter[str] = Counter()
+        self.python_counts: defaultdict[str, int] = defaultdict(int)  # a Counter's items are slower to update
 
     @property
     def attempt_count(self) -> int:
         """The attempts so far, on both routes."""
         compiled = self.compiled
-        return compiled.placed_count + compiled.rejected_count + compiled.preempting_count + self.python_counts.total()
+        return compiled.placed_count + compiled.rejected_count + compiled.preempting_count + sum(self.python_counts.values())
 
     def decide(self, pod: PodInfo, brief: bool) -> ScheduleResult:
         """Make and count one attempt. With ``brief``, a rejection may lack its per-node diagnosis."""

@@ -81,6 +81,8 @@ class Planner:
         # The results of ``_find_stages``, keyed by a bit mask of the scheduling features that apply to a Pod.
         self._stages: dict[int, Stages] = {}
         self._empty_plan = Plan((), (), None)
+        self._pre_filters = frozenset(framework.pre_filter)
+        self._filters = frozenset(framework.filter)
         self.relations = RelationPlanner(RelationSource(framework, self._domains))
         self.fit = find_plugin(framework.filter, NodeResourcesFit)
 
@@ -207,7 +209,7 @@ class Planner:
     def _add_filter(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> bool:
         """Add a numpy filter to the plan as a mask. Return False if the Pod cannot have a plan."""
         framework, table = self._framework, self._table
-        outcome = plugin.pre_filter(pod) if plugin in framework.pre_filter else NOT_PREPARED
+        outcome = plugin.pre_filter(pod) if plugin in self._pre_filters else NOT_PREPARED
         if isinstance(outcome, Skip):
             return True
         if not isinstance(outcome, Prepared) or plugin.may_fail:
@@ -216,7 +218,7 @@ class Planner:
             plan.node_names = outcome.node_names if plan.node_names is None else plan.node_names & outcome.node_names
             not_named_N = grown(~table.named_N(outcome.node_names), table.capacity)
             plan.filters += (Reject(not_named_N),)
-        if plugin in framework.filter:
+        if plugin in self._filters:
             codes = framework.row_results.codes(plugin, pod, outcome.state)  # the code 0 means that a node passes
             # Checking for an empty mask pays off only for the node rules, whose plan is cached.
             if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(codes.values_N):

@@ -162,7 +162,8 @@ class NodeTable:
             if nodes is None or pods is None or (len(pods) > RECENT_CHANGES and self.are_many(len({*pods[-RECENT_CHANGES:]}))):
                 self._last_changed_rows = None
             else:
-                self._last_changed_rows = list(dict.fromkeys(nodes + pods))
+                rows = nodes + pods
+                self._last_changed_rows = list(dict.fromkeys(rows)) if len(rows) > 1 else rows
         return self._last_changed_rows
 
     def are_many(self, row_count: int) -> bool:
