@@ -1,9 +1,10 @@
 """A score's exception counts only on a feasible node, and ``routes`` says what a plugin has computed."""
 
 import copy
+import json
 import pickle
 from collections import OrderedDict
-from dataclasses import astuple, replace
+from dataclasses import asdict, astuple, replace
 from types import SimpleNamespace
 from unittest import mock
 
@@ -87,6 +88,7 @@ def test_routes_give_the_nodes_and_the_signature_of_a_plugin():
     assert routes.to_dict()["plugins"]["Mine"]["scored_nodes"] == 3
     assert replace(routes, loop="general").plugins == pickle.loads(pickle.dumps(routes)).plugins == routes.plugins
     assert routes == Routes(*astuple(routes)) and len(astuple(routes)) == 6
+    assert json.loads(json.dumps(vars(routes))) == asdict(routes)
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,7 @@ the plugins for those must first work out the allowed nodes.
 
 from collections.abc import Mapping
 from dataclasses import InitVar, asdict, dataclass, field
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
@@ -44,8 +45,19 @@ PROFILE = "profile"
 NO_PLUGINS: Mapping[str, PluginWork] = MappingProxyType({})
 
 
+class _PluginsSlot:
+    """Keeps ``Routes.plugins`` out of ``vars(routes)``, which programs write as JSON."""
+
+    __slots__ = ("_plugins",)
+
+
+class _FromSlot:
+    def __get__(self, routes: object, owner: type) -> Mapping[str, PluginWork]:
+        return getattr(routes, "_plugins", NO_PLUGINS)
+
+
 @dataclass(frozen=True)
-class Routes:
+class Routes(_PluginsSlot):
     """The scheduling attempts so far, by the code that decided them.
 
     An attempt counts even if it is part of a trial that is undone. A retry that is skipped because it would fail does not count.
@@ -58,7 +70,7 @@ class Routes:
         loop: For a replay on the scheduler alone (direct mode), ``"array"`` if it took the fully compiled event loop, and otherwise
             ``"general"``. Empty for any other run.
         loop_reason: The feature that kept the replay from the array loop, such as ``"faults"``.
-        plugins: The ``PluginWork`` of each custom plugin that filters or scores, by its name. ``astuple`` and ``asdict`` leave it out.
+        plugins: The ``PluginWork`` of each custom plugin that filters or scores, by its name. ``astuple``, ``asdict`` and ``vars`` omit it.
     """
 
     placed: int = 0
@@ -71,11 +83,13 @@ class Routes:
     if TYPE_CHECKING:
         plugins: Mapping[str, PluginWork] = NO_PLUGINS
     else:
-        plugins: InitVar[Mapping[str, PluginWork]] = NO_PLUGINS
+        plugins: InitVar[Mapping[str, PluginWork]] = _FromSlot()
 
         def __post_init__(self, plugins: Mapping[str, PluginWork]) -> None:
-            if plugins:
-                object.__setattr__(self, "plugins", plugins)
+            object.__setattr__(self, "_plugins", plugins)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial(type(self), **vars(self), plugins=dict(self.plugins)), ()
 
     def to_dict(self) -> dict[str, Any]:
         """Return the form that ``--json`` prints. It has the key ``plugins`` only if there are some."""
