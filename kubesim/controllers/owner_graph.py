@@ -14,14 +14,14 @@ and virtual nodes for owners that it has not seen.
 from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
 from collections.abc import Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from kubesim.api.kinds import kinds_of
 from kubesim.api.memo import RELEASES_CACHED
 from kubesim.api.meta import finalizers_of, is_terminating, owner_references_of
 from kubesim.api.release import Release
 from kubesim.client.informer import Informer, KeyedHandler, reads_fields
-from kubesim.controllers.discovery import Discovery
+from kubesim.controllers.discovery import DEFINITIONS, Discovery
 from kubesim.controllers.view import OWNER_GRAPH, Caches
 from kubesim.types import Object
 
@@ -57,6 +57,7 @@ class OwnerGraph:
         self._live_owners: dict[str, tuple[Object, str]] = {}
         self._deleted_owners: dict[str, Location] = {}  # by uid: the custom resources that are gone and still have dependents
         self._waiting_owners: dict[str, Location] = {}  # by uid: the objects in foreground deletion
+        self._owners_of_unknown_kind: dict[str, Object] = {}  # by uid: a reference whose kind no CRD in the cache defines
         self._caches = caches
         self._discovery = caches.derived(Discovery)  # maps an apiVersion and a kind to their resource
         caches.when_needed(watched_resources(caches.release), self._add_handler)  # a handler is added when its informer is set up
@@ -67,6 +68,21 @@ class OwnerGraph:
 
     def _add_handler(self, informer: Informer) -> None:
         informer.add_keyed_handler(self._make_handler(informer.resource, informer))
+        if informer.resource == DEFINITIONS:
+            informer.add_keyed_handler(partial(self._on_definition_changed, informer))
+
+    def _on_definition_changed(self, informer: Informer, key: str, old: Object | None, new: Object | None) -> None:
+        """Enqueue the dependents whose owners' kind has become known. A new controller manager may list them before the CRDs."""
+        unknown = self._owners_of_unknown_kind
+        resolved_uids = [uid for uid, reference in unknown.items() if self._discovery.find(reference["apiVersion"], reference["kind"])]
+        if not resolved_uids:
+            return
+        if not informer.changed & OWNER_GRAPH:  # the keys are those of an earlier event
+            self.affected_keys = []
+        for uid in resolved_uids:
+            del unknown[uid]
+            self.affected_keys += [f"delete {resource} {dependent}" for resource, dependent in self.dependents[uid]]
+        informer.changed |= OWNER_GRAPH
 
     def owner_of(self, reference: Object, namespace: str) -> Location | None:
         """Resolve an owner reference to (resource, key). A namespaced owner is in the dependent's namespace.
@@ -125,8 +141,8 @@ class OwnerGraph:
             if owner_dependents.get(dependent) and not blocks:
                 self._enqueue_waiting_owner(reference)
             owner_dependents[dependent] = blocks
-            if not needs_check and self._live_owners.get(uid) != (reference, namespace):
-                needs_check = not self._is_live_owner(reference, namespace)
+            if self._live_owners.get(uid) != (reference, namespace) and not self._is_live_owner(reference, namespace):
+                needs_check = True
         if new is not None and (needs_check or len(before) > len(after)):
             self.affected_keys.append(f"delete {resource} {key}")
 
@@ -134,6 +150,8 @@ class OwnerGraph:
         """Whether the owner is in the cache and is not being deleted in the foreground ("solid" in upstream's classifyReferences)."""
         location = self.owner_of(reference, namespace)
         if location is None:
+            if self._discovery.find(reference["apiVersion"], reference["kind"]) is None:
+                self._owners_of_unknown_kind[reference["uid"]] = reference
             return True  # an unresolvable reference gives the collector no work
         owner = self._caches.get(*location)
         if owner is None or owner["metadata"]["uid"] != reference["uid"] or is_waiting_for_dependents(owner):
@@ -148,6 +166,7 @@ class OwnerGraph:
             if not owner_dependents:
                 del self.dependents[uid]
                 self._deleted_owners.pop(uid, None)
+                self._owners_of_unknown_kind.pop(uid, None)
 
     def _enqueue_waiting_owner(self, reference: Object) -> None:
         """Enqueue an owner in foreground deletion after a dependent has stopped blocking it."""

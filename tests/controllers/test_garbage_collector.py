@@ -220,3 +220,16 @@ def test_a_dependent_whose_own_dependent_is_deleted_in_the_foreground_is_deleted
     for name in ("leaf", "top"):
         cluster.run_for("1s").delete("ConfigMap", name, propagationPolicy="Foreground")
     assert "foregroundDeletion" in cluster.run_for("1s").get("ConfigMap", "middle")["metadata"]["finalizers"]
+
+
+def test_a_dependent_of_an_absent_custom_resource_is_collected_once_its_kind_is_known() -> None:
+    """A new controller manager sees this order too, if its list of ConfigMaps arrives before that of the CRDs."""
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    spec = {"group": "example.com", "scope": "Namespaced", "names": {"kind": "Robot", "plural": "robots"}, "versions": [version]}
+    definition = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "robots.example.com"}}
+    owner = {"apiVersion": "example.com/v1", "kind": "Robot", "metadata": {"name": "x", "uid": "00000000-0000-4000-8000-000000000001"}}
+    with Cluster(nodes=0) as cluster:
+        cluster.apply(config_map("child", owner))
+        assert cluster.run_for("1s").get("ConfigMap", "child")
+        cluster.apply(definition | {"spec": spec})
+        assert "child" not in [each["metadata"]["name"] for each in cluster.run_for("2m").list("ConfigMap")]
