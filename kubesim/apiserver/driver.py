@@ -19,12 +19,13 @@ from typing import Any, Protocol
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.outbound import OutboundClient, send_async, send_now
 from kubesim.apiserver.requests import Request, Suspended
-from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.errors import EtcdError, Refused
 from kubesim.etcd.requests import READS
 
 Handler = Generator[Any, Any, Any]
 Done = Callable[[Any], object]  # gets the response or the ApiError
 Hops = tuple[str, ...]  # the simulated hosts that a request has passed through, from the client to this server
+CANCELLED = 1  # a status code of gRPC
 
 
 class Quorum(Protocol):
@@ -66,6 +67,12 @@ class Driver:
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
         """Execute a request with linearizable reads; ``done`` is called now or later."""
         task = Task(self, done, request, hops)
+        task.call_when_running(task.begin)
+
+    def submit_cancellable(self, is_cancelled: Callable[[], bool], request: Request, done: Done, hops: Hops) -> None:
+        """As ``submit``. Once ``is_cancelled()``, the request ends instead of trying again."""
+        task = Task(self, done, request, hops)
+        task.is_cancelled = is_cancelled
         task.call_when_running(task.begin)
 
     def run_handler(self, handler: Handler, reply: Any, task: "Task | None" = None) -> Any:
@@ -128,7 +135,7 @@ class Task:
     ``request`` is None for a handler that ``ApiServer.call`` has started already. Such a task only resumes the handler, and never retries.
     """
 
-    __slots__ = ("done", "driver", "epoch", "hops", "may_retry", "quorum", "request", "start_revision")
+    __slots__ = ("done", "driver", "epoch", "hops", "is_cancelled", "may_retry", "quorum", "request", "start_revision")
 
     def __init__(self, driver: Driver, done: Done, request: Any = None, hops: Hops = ()) -> None:
         self.driver = driver
@@ -138,6 +145,7 @@ class Task:
         self.quorum: Any = driver.quorum
         self.epoch = 0 if self.quorum is None else self.quorum.epoch
         self.may_retry = self.quorum is not None and request is not None
+        self.is_cancelled: Callable[[], bool] | None = None
 
     def call_when_running(self, function: Callable[..., object], *arguments: Any) -> None:
         """Call ``function`` as soon as the server process is not paused, unless it has restarted since the request began."""
@@ -177,11 +185,17 @@ class Task:
 
     def _start(self, error: Exception | None) -> None:
         """Run a new handler for the request, or fail the request with ``error`` if the replica could not catch up."""
-        self._resume(self.driver.handle(self.request), None, error)
+        self._resume(self.driver.handle(self.request), None, error or self._cancellation())
+
+    def _cancellation(self) -> EtcdError | None:
+        """Return the error of etcd's client if the request's client has gone. Upstream passes the request's context on to etcd."""
+        return Refused(CANCELLED, "context canceled") if self.is_cancelled is not None and self.is_cancelled() else None
 
     def _on_etcd_response(self, handler: Handler, reply: Any, error: Exception | None) -> None:
         if reply:  # a conditional write that lost a conflict replies 0; once a write has succeeded, the handler must not run again
             self.may_retry = False
+        elif error is None:
+            error = self._cancellation()
         self._resume(handler, reply, error)
 
     def _on_batch_outcome(self, handler: Handler, outcome: Any) -> None:

@@ -37,7 +37,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.custom_resources import RESOURCE as DEFINITIONS
 from kubesim.apiserver.custom_watch import AnyWatch
-from kubesim.apiserver.driver import Hops
+from kubesim.apiserver.driver import Done, Hops
 from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request
@@ -308,7 +308,10 @@ class ApiProcess:
         if kind == "request":
             _, number, request = frame
             self.request_count += 1
-            handle = self._sync if request.verb == SYNC else self._submit
+            handle: Callable[[Request, Done, Hops], None] = self._sync if request.verb == SYNC else self._submit
+            # Only a program watches the revisions. Its write must not overwrite one that it has sent later, on its next connection.
+            if key in self._revision_watches and request.verb in ("update", "patch"):
+                handle = partial(self.server.submit_cancellable, lambda: key not in self._watches)
             handle(request, lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
         elif kind == "watch" and frame[2] == REVISIONS:
             self._watch_revisions(key, number=frame[1], revision=frame[4])

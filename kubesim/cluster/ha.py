@@ -130,7 +130,7 @@ class HAControlPlane:
         # The methods of ``Cluster`` call ``apiserver``. Here that is a client with the interface of an apiserver.
         user_link = self.link("kubectl")
         self.apiserver = HAClient(
-            self.kernel, user_link, self._store, self.audit, self._registry, self.outbound_client, self.config.release
+            self.kernel, user_link, self._newest_store, self.audit, self._registry, self.outbound_client, self.config.release
         )
         self.apiserver.with_skipped_lease_renewals = self._current_lease
         self.wait = self.apiserver.wait  # runs the simulation until a request has been answered
@@ -323,6 +323,12 @@ class HAControlPlane:
         members = [machine.member for machine in self.etcd_cluster.machines.values()]
         most_current = max(members, key=lambda member: (member.is_running, member.state.store.revision))
         return most_current.state.store
+
+    def _newest_store(self) -> RevisionStore:
+        """Return a store with each acknowledged write. Without a quorum, only a stopped member may have the last of them."""
+        members = [machine.member for machine in self.etcd_cluster.machines.values()]
+        newest = max(members, key=lambda member: (member.state.store.revision, member.is_running))
+        return newest.state.store
 
     @property
     def controllers(self) -> ControllerManager:

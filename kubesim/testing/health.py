@@ -116,7 +116,9 @@ class ControllerHealth:
         """Whether a correct controller can get this error too, because the cluster changes while it works."""
         # The object may just have been deleted. A 404 for one that exists, as for a missing status subresource, is a bug.
         if error.code == 404 and request.verb != "create" and request.resource in self._cluster.apiserver.registry.by_name:
-            return not self._exists(request)
+            # With several control planes, a namesake may have been created while the response was on its way.
+            was_missing = not request.subresource and error.details.get("name") == request.name
+            return (was_missing and self._cluster.config.is_spread) or not self._exists(request)
         if self._is_outage(error):
             return True
         # The two messages mean that the namespace is being deleted, and that the ``test`` operation of a JSON patch failed.
