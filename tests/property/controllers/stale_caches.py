@@ -34,6 +34,7 @@ UNSEEN_CHANGES = {
     "nodes._collects_only_abandoned_pods": "the node loses its taint out-of-service",
     "nodes._evicts_only_when_due": "the node loses its taint",
     "nodes._leaves_the_outcome_of_ended_pods": "the Pod ends",
+    "owners._adopts_and_releases_by_selector": "the orphan is deleted; the patch that adopts it names only its uid",
     "owners._creates_its_own": "the owner is deleted",
     "owners._deletes_its_own": "the Pod loses its owner reference",
     "owners._waits_for_dependents": "a dependent is created",
