@@ -234,7 +234,8 @@ def test_a_new_lock_is_free_at_the_address_of_one_that_was_dropped_while_held(pr
     processes.spawn(drop_held_locks)
     run_for(processes, 1)
     new_locks = [threading.RLock() for _ in range(1000)]
-    assert not addresses.isdisjoint(map(id, new_locks))
+    if "libasan" not in os.environ.get("LD_PRELOAD", ""):  # AddressSanitizer holds freed memory back
+        assert not addresses.isdisjoint(map(id, new_locks))
     assert all(each.acquire() for each in new_locks)
 
 
