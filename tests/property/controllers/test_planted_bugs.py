@@ -58,7 +58,7 @@ BUGS = {
 # These need ``StrictMachine``, or a draw of ``races.py``. Each has a part of its message, and then the same columns under its package.
 HIDDEN_BUGS = {
     "deleted owner": (
-        "be adopted by", "ReplicaSet", 0, "ownership:ownership_actions", ' or live["metadata"].get("deletionTimestamp")', "", "controllers",
+        "is adopted by", "ReplicaSet", 0, "ownership:ownership_actions", ' or live["metadata"].get("deletionTimestamp")', "", "controllers",
     ),
     "namesake": (
         "is adopted by", "ReplicaSet", 0, "ownership:ownership_actions", 'live["metadata"]["uid"] != metadata["uid"]', "0", "controllers",
