@@ -4,14 +4,19 @@ import os
 import signal
 import subprocess
 import tempfile
+import time
 import weakref
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
-from kubesim.hosting.external.procfs import ProcessTree
+from kubesim.hosting.external.procfs import ProcessTree, has_live_member
+from kubesim.hosting.threads.clock import real_seconds
+from kubesim.hosting.threads.current import outside_process
 from kubesim.hosting.threads.variables import own_variables
 
 OUTPUT_BYTES_MAX = 8192
+EXIT_SECONDS_MAX = 10  # for killed subprocesses; one that is stuck in the kernel, or belongs to another user, is then left
+EXIT_POLL_SECONDS = 0.001
 
 
 class ChildProcess:
@@ -50,3 +55,12 @@ def _kill_group(process: subprocess.Popen[bytes], tree: ProcessTree) -> None:
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()
+    _wait_for_group(process.pid)
+
+
+def _wait_for_group(group: int) -> None:
+    """Wait for the rest of a killed process group, such as the program behind a wrapper script. It holds its ports until it has ended."""
+    deadline = real_seconds() + EXIT_SECONDS_MAX
+    with outside_process():
+        while has_live_member(group) and real_seconds() < deadline:
+            time.sleep(EXIT_POLL_SECONDS)

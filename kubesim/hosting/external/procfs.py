@@ -1,4 +1,4 @@
-"""Reads from Linux's /proc whether a process and its descendants sleep, and on which ports they listen.
+"""Reads from Linux's /proc whether a process and its descendants sleep or have ended, and on which ports they listen.
 
 This lets kubesim detect that an external operator is idle without waiting for a fixed time, and which subprocess has sent a request.
 """
@@ -148,6 +148,29 @@ def descendants(pid: int) -> list[int]:
         for task in _list_paths(f"/proc/{parent}/task"):
             pids += map(int, _read(f"{task}/children").split())
     return pids
+
+
+def has_live_member(group: int) -> bool:
+    """Whether a process of a process group has a thread that has not ended. A zombie does not count, since nothing may ever reap it."""
+    try:
+        os.killpg(group, 0)
+    except OSError:  # the group is empty, as usual, or none of its processes is ours
+        return False
+    for folder in _list_paths("/proc"):
+        if _group_of(os.path.basename(folder)) == group and any(map(_is_live, _list_paths(f"{folder}/task"))):
+            return True
+    return False
+
+
+def _group_of(pid: str) -> int | None:
+    with suppress(ValueError, OSError):  # /proc has other entries too, and the process may have ended
+        return os.getpgid(int(pid))
+    return None
+
+
+def _is_live(task: str) -> bool:
+    state = _read(f"{task}/stat").rpartition(b") ")[2][:1]
+    return state not in (b"", b"Z", b"X")  # gone, a zombie, or dead
 
 
 def port_owners(ports: Collection[int], pids: list[int]) -> dict[int, int]:

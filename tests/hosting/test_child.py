@@ -1,0 +1,36 @@
+"""Killing an external program also ends its subprocesses, so that the next start finds their ports and file locks free."""
+
+import fcntl
+import sys
+import time
+
+import pytest
+
+from kubesim.hosting.external import procfs
+from kubesim.hosting.external.child import ChildProcess
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not procfs.IS_AVAILABLE, reason="needs /proc")]
+
+# Linux frees the memory of a killed process before it closes its files, so this one keeps its lock for a while.
+HOLDER = """
+import fcntl, sys, threading, time
+file = open(sys.argv[1], "w")
+fcntl.flock(file, fcntl.LOCK_EX)
+memory = b"x" * 200_000_000
+threading.Thread(target=time.sleep, args=[100]).start()
+print("ready", flush=True)
+"""
+
+
+@pytest.mark.parametrize("wrapper", ['"$@" & wait', '"$@" & exit'])
+def test_kill_returns_after_the_program_behind_a_wrapper_has_ended(tmp_path, wrapper):
+    path = tmp_path / "lock"
+    child = ChildProcess(["sh", "-c", wrapper, "sh", sys.executable, "-c", HOLDER, str(path)], {}, captures_output=True)
+    while not (output := child.new_output()):
+        time.sleep(0.01)
+    assert output.startswith("ready")
+    with path.open() as file:
+        with pytest.raises(BlockingIOError):
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        child.kill()
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
