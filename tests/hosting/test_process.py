@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import gc
 import os
 import queue
 import random
@@ -198,6 +199,32 @@ def test_a_killed_function_unwinds_but_sends_nothing(processes, is_async):
     run_for(processes, 1)
     process.kill()
     assert (log, process.is_alive, process.join()) == (["finally"], False, None)
+
+
+def test_no_garbage_collection_uses_up_the_real_time_in_which_a_killed_function_must_unwind(processes):
+    log = []
+
+    def collections():
+        return sum(each["collections"] for each in gc.get_stats())
+
+    def function():
+        try:
+            sleep(100)
+        finally:
+            before = collections()
+            containers = [[] for _ in range(1000)]
+            log.append((len(containers), collections() - before))
+
+    process = processes.spawn(function)
+    run_for(processes, 1)
+    thresholds = gc.get_threshold()
+    gc.set_threshold(10)
+    try:
+        process.kill()
+    finally:
+        gc.set_threshold(*thresholds)
+    assert log == [(1000, 0)]
+    assert gc.isenabled()
 
 
 def test_a_retry_loop_that_catches_everything_is_killed_too(processes):

@@ -11,6 +11,7 @@ servers run concurrently with it, and the clock waits. Only if that subprocess h
 thread *left behind*: the round goes on without it. During an outage it is also *parked*: no round waits for it until the outage ends.
 """
 
+import gc
 import os
 import random
 import socket
@@ -401,8 +402,9 @@ class Runtime:
                 return
             self.release_ports()
             self.cleanups.close()  # a thread may be waiting for its subprocess
-            while self.threads:
-                self.unwind(self.threads[-1])
+            with _without_garbage_collection():  # in a large heap, one collection takes longer than ``EXIT_SECONDS``
+                while self.threads:
+                    self.unwind(self.threads[-1])
             self.cleanups.close()
             # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
             server_threads = [each for each in self.unmanaged_threads if runs_socketserver(each)]
@@ -421,6 +423,17 @@ class Runtime:
             self.threads.remove(thread)
         elif thread.is_finished:
             self._reap(thread)
+
+
+@contextmanager
+def _without_garbage_collection() -> Iterator[None]:
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def _awaits_response(thread: ProcessThread) -> bool:
