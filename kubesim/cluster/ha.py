@@ -320,6 +320,7 @@ class HAControlPlane:
         return next((server.registry for server in self._ready_servers()), None)
 
     def _store(self) -> RevisionStore:
+        """Return the store of the most current running member. The digest and the detection of idleness read this one."""
         members = [machine.member for machine in self.etcd_cluster.machines.values()]
         most_current = max(members, key=lambda member: (member.is_running, member.state.store.revision))
         return most_current.state.store
