@@ -9,9 +9,11 @@ import queue
 import signal
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from multiprocessing.pool import ThreadPool
 from time import monotonic, sleep
+from unittest.mock import Mock
 
 import pytest
 
@@ -292,6 +294,42 @@ def test_the_clock_goes_on_after_the_timeout_if_a_holder_on_the_real_clock_waits
                 is_told.set()
         assert waiter.join() - start == 9
         assert "for a lock that a thread on the real clock held" in waiter.caveats()["slow-call"]
+
+
+@pytest.mark.slow
+@each_lock_type
+def test_a_holder_on_the_real_clock_costs_one_timeout_for_all_attempts_and_waiters(processes, new_lock, monkeypatch):
+    def hold_until_told():
+        with lock:
+            is_taken.set()
+            is_told.wait()
+
+    def poll():
+        while not lock.acquire(timeout=40):
+            pass
+        lock.release()
+        return monotonic()
+
+    lock, is_taken, is_told = new_lock(), threading.Event(), threading.Event()
+    real_wait = Mock(wraps=locks._acquire_in_real_time)
+    monkeypatch.setattr(locks, "_acquire_in_real_time", real_wait)
+    processes.spawn(sleep, 600)  # keeps the hooks installed
+    waiters = [processes.spawn(poll, timeout=2), processes.spawn(hold, lock, 0, timeout=2)]
+    with ThreadPoolExecutor(1) as real_thread:
+        first_hold = real_thread.submit(hold_until_told)
+        is_taken.wait()
+        try:
+            run_for(processes, 90)
+        finally:
+            is_told.set()
+        first_hold.result()
+        assert [each.join() for each in waiters] == [90, 90]
+        assert real_wait.call_count == 1
+
+        # The clock waits again for the same thread's next hold.
+        real_thread.submit(lock.acquire).result()
+        real_thread.submit(lambda: (sleep(0.05), lock.release()))
+        assert processes.spawn(hold, lock, 0).join() == 90
 
 
 @each_lock_type

@@ -3,7 +3,7 @@
 | Holder | The waiter waits in |
 | --- | --- |
 | Another thread of the simulation's processes | Virtual time |
-| A thread on the real clock | Real time, so the virtual clock does not outrun that thread; after the round's timeout, virtual time |
+| A thread on the real clock | Real time, so the clock does not outrun that thread; from a round's timeout on, virtual time |
 | The thread that runs the simulation, or an ended one outside | Virtual time, unless a thread on the real clock may release it instead |
 | The waiter itself, or a process's thread that has ended | See ``_awaits_signal_in_virtual_time`` |
 
@@ -29,6 +29,8 @@ from kubesim.kernel.time import SECOND
 
 WAIT_SLICE_SECONDS = 0.1
 _wakers: dict[int, list[Callable[[Any], object]]] = {}  # by a lock's id, what wakes each process that waits for it in virtual time
+# By a lock's id, the holder for which a wait has used up a round's real time. See ``_is_overdue``.
+_overdue_holders: dict[int, object] = {}
 
 
 @contextmanager
@@ -39,6 +41,7 @@ def installed() -> Iterator[None]:
         yield
     finally:
         lock_hooks.uninstall()
+        _overdue_holders.clear()
 
 
 def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -> Any:
@@ -55,8 +58,15 @@ def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -
     # A finalizer may run in a thread that has just yielded, and a forked child has no scheduler to yield to.
     if not thread.is_running or thread.runtime.pid != os.getpid():
         return NotImplemented
-    thread.has_waited_too_long = False
+    thread.has_waited_too_long = _is_overdue(lock)
     return _wait_and_acquire(lock, thread, None if timeout == -1 else timeout)
+
+
+def _is_overdue(lock: Any) -> bool:
+    """Whether a lock has not been released since a wait for it used up a round's real time. No further wait should cost as much."""
+    holder = _overdue_holders.get(id(lock))
+    # Each acquisition notes the ident in a new ``int`` object, so ``is`` tells it from the same thread's next one.
+    return holder is not None and holder is lock_hooks.holder_of(lock)
 
 
 def _wait_and_acquire(lock: Any, thread: ProcessThread, seconds: float | None) -> bool:
@@ -111,6 +121,9 @@ def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> 
             if lock_hooks.acquire_in_real_time(lock, min(remaining, WAIT_SLICE_SECONDS)):
                 break
             thread.check_alive()
+            if thread.has_waited_too_long:
+                _overdue_holders[id(lock)] = lock_hooks.holder_of(lock)
+                return False
             if _needs_virtual_time(lock, thread):
                 return False
         else:
