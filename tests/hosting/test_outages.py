@@ -2,6 +2,7 @@
 
 import json
 import multiprocessing
+import socket
 import subprocess
 import sys
 import threading
@@ -24,15 +25,31 @@ pytest.importorskip("kubernetes.client.api.core_v1_api")  # slow to import, whic
 urllib3 = pytest.importorskip("urllib3")
 LOCK = threading.Lock()
 SEMAPHORE = threading.Semaphore()
-# Creates a ConfigMap, and sleeps. Its arguments are the timeout of the request and the length of the sleep.
+# Creates a ConfigMap, and sleeps. Its arguments are the timeout for the response and the length of the sleep.
 SCRIPT = """
-import json, os, ssl, sys, time, urllib.request
+import http.client, json, os, ssl, sys, time
 config = json.load(open(os.environ["KUBECONFIG"]))
-url = config["clusters"][0]["cluster"]["server"] + "/api/v1/namespaces/default/configmaps"
+scheme, _, address = config["clusters"][0]["cluster"]["server"].partition("://")
+connection = http.client.HTTPConnection(address)
+if scheme == "https":
+    connection = http.client.HTTPSConnection(address, context=ssl._create_unverified_context())
 headers = {"Authorization": "Bearer " + config["users"][0]["user"]["token"], "Content-Type": "application/json"}
-request = urllib.request.Request(url, b'{"metadata": {"name": "a"}}', headers)
-urllib.request.urlopen(request, timeout=float(sys.argv[1]), context=ssl._create_unverified_context())
+connection.request("POST", "/api/v1/namespaces/default/configmaps", b'{"metadata": {"name": "a"}}', headers)
+connection.sock.settimeout(float(sys.argv[1]))  # only now, since a busy machine may be slow to shake hands
+assert connection.getresponse().status == 201
+connection.close()
 time.sleep(float(sys.argv[2]))
+"""
+# Goes before a script, which then connects from the port that its last argument names.
+FROM_PORT = """
+import socket, sys
+def connect(address, *_):
+    sock = socket.socket()
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    sock.bind(("127.0.0.1", int(sys.argv[-1])))
+    sock.connect(address)
+    return sock
+socket.create_connection = connect
 """
 
 
@@ -201,6 +218,20 @@ def test_a_pipeline_waits_for_the_held_request_of_its_first_command(cluster):
     process = cluster.spawn(function)
     assert names(cluster.run_for("19s")) == []
     process.join("2s")
+    assert (names(cluster), process.caveats()) == (["a"], {})
+
+
+def test_a_subprocess_is_awaited_although_another_connection_has_the_same_local_port(cluster):
+    """The system gives one local port to connections with different servers now and then."""
+    with socket.create_server(("127.0.0.1", 0)) as other_server, socket.socket() as other_client:
+        other_client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        other_client.bind(("127.0.0.1", 0))
+        other_client.connect(other_server.getsockname())
+        command = [sys.executable, "-c", FROM_PORT + SCRIPT, "60", "0", str(other_client.getsockname()[1])]
+        lose_quorum(cluster, duration="20s")
+        process = cluster.spawn(subprocess.check_call, command)
+        assert names(cluster.run_for("19s")) == []
+        process.join("2s")
     assert (names(cluster), process.caveats()) == (["a"], {})
 
 

@@ -97,7 +97,7 @@ class Gateway:
         config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
         loop.ports.add(endpoint.port)
         self._outside_ports: list[int] = []  # the client ports of those open requests that no thread of a simulated process has sent
-        loop.is_awaited_by = lambda thread: self.is_open and awaits_sender(thread, self._outside_ports)
+        loop.is_awaited_by = lambda thread: self.is_open and awaits_sender(thread, self._outside_ports, endpoint.port)
         self.server_state = ServerState()  # uvicorn's record of the open connections
         protocol = partial(_Connection, config, self.server_state, app_state={}, _loop=loop)
         self._server = loop.create_task(loop.create_server(protocol, sock=loop.links.listener(endpoint.socket), ssl=endpoint.tls))

@@ -10,8 +10,8 @@ from kubesim.hosting.external import procfs
 from kubesim.hosting.threads.thread import ProcessThread
 
 
-def awaits_sender(thread: ProcessThread, client_ports: Collection[int]) -> bool:
-    """Whether ``thread`` may be waiting for the process or the thread that has sent a request from one of ``client_ports``.
+def awaits_sender(thread: ProcessThread, client_ports: Collection[int], api_port: int) -> bool:
+    """Whether ``thread`` may be waiting for the process or the thread that has sent a request from one of ``client_ports`` to ``api_port``.
 
     If a port's owner cannot be found, as on a system without /proc, any subprocess that the thread waits for may be the sender.
     """
@@ -20,12 +20,12 @@ def awaits_sender(thread: ProcessThread, client_ports: Collection[int]) -> bool:
     wait = thread.real_wait
     if wait is None and not procfs.is_blocked(thread.thread.native_id or 0):
         return False
-    server_port = wait.port if wait else 0
-    owners = procfs.port_owners({server_port, *client_ports}, procfs.descendants(os.getpid()))
+    pids = procfs.descendants(os.getpid())
+    owners = procfs.port_owners(client_ports, pids, peer_port=api_port)
     senders = {owners.get(port) for port in client_ports}
-    if server_port:
+    if wait is not None and wait.port:
         # The thread waits for a server. One in a subprocess may be a proxy that has forwarded the request; one in this process is a mock.
-        return owners.get(server_port) in senders - {None, os.getpid()}
+        return procfs.port_owners([wait.port], pids).get(wait.port) in senders - {None, os.getpid()}
     if wait is not None and wait.pids is not None:
         return bool(wait.pids) and (None in senders or not senders.isdisjoint(_awaited_pids(thread)))
     # It is unknown what the thread waits for, so it may be any sender that no thread is known to wait for.

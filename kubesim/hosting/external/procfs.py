@@ -118,8 +118,7 @@ class ProcessTree:
     def listening_ports(self) -> set[int]:
         """The TCP ports on which the processes listen. O(sockets of the machine)."""
         targets = _open_files(self.find_pids())
-        # In a row of /proc/net/tcp, column 1 is the local address and port, 3 is the state, and 9 is the socket's inode.
-        return {int(row[1].rpartition(":")[2], 16) for row in _tcp_rows() if row[3] == TCP_LISTEN_STATE and f"socket:[{row[9]}]" in targets}
+        return {_port_of(row[1]) for row in _tcp_rows() if row[3] == TCP_LISTEN_STATE and f"socket:[{row[9]}]" in targets}
 
 
 def _has_no_timeout(call: list[bytes]) -> bool:
@@ -173,9 +172,13 @@ def _is_live(task: str) -> bool:
     return state not in (b"", b"Z", b"X")  # gone, a zombie, or dead
 
 
-def port_owners(ports: Collection[int], pids: list[int]) -> dict[int, int]:
-    """Return, for each of these local TCP ports, the first of the processes that has a socket on it. O(sockets of the machine)."""
-    sockets = {f"socket:[{row[9]}]": port for row in _tcp_rows() if (port := int(row[1].rpartition(":")[2], 16)) in ports}
+def port_owners(ports: Collection[int], pids: list[int], peer_port: int = 0) -> dict[int, int]:
+    """Return, for each of these local TCP ports, the first of the processes that has a socket on it. O(sockets of the machine).
+
+    With ``peer_port``, only the connections to that port count. Connections to different servers can have the same local port.
+    """
+    rows = (row for row in _tcp_rows() if peer_port in (0, _port_of(row[2])))
+    sockets = {f"socket:[{row[9]}]": port for row in rows if (port := _port_of(row[1])) in ports}
     return {sockets[each]: pid for pid in reversed(pids) for each in _open_files([pid]) & sockets.keys()}
 
 
@@ -184,7 +187,12 @@ def name_of(pid: int) -> str:
     return os.path.basename(_read(f"/proc/{pid}/cmdline").partition(b"\0")[0].decode(errors="replace"))
 
 
+def _port_of(address: str) -> int:
+    return int(address.rpartition(":")[2], 16)
+
+
 def _tcp_rows() -> Iterator[list[str]]:
+    """Yield a row for each TCP socket. Column 1 is its address and port, 2 those of its peer, 3 its state, and 9 its inode."""
     for table in ("tcp", "tcp6"):
         with suppress(OSError), open(f"/proc/net/{table}") as file:
             yield from (line.split() for line in file.readlines()[1:])
