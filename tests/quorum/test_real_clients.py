@@ -10,6 +10,7 @@ from contextlib import suppress
 import pytest
 
 from kubesim import Cluster, ForkError, Quorum
+from kubesim.hosting.threads.current import current
 
 etcd3gw = pytest.importorskip("etcd3gw", reason="etcd3gw is not installed")
 from etcd3gw.exceptions import ConnectionFailedError, ConnectionTimeoutError, Etcd3Exception  # noqa: E402
@@ -218,3 +219,28 @@ def test_a_function_gets_an_endpoint_after_it_has_run_for_long(kubesim_etcd):
 
     kubesim_etcd.spawn(put).join()
     assert kubesim_etcd.client().get("a").value == b"1"
+
+
+@virtual
+def test_a_function_gets_an_endpoint_if_the_machine_stalls_just_before_it_listens(kubesim_etcd, monkeypatch):
+    environment = kubesim_etcd._environment
+    loop, client_host = environment.processes.server_loop, environment.client_host
+
+    def stalled_client_host(name):
+        while current.thread is not None and not loop.is_running():  # the scheduler runs the loop beside a thread that is slow
+            os.sched_yield()
+        return client_host(name)
+
+    monkeypatch.setattr(environment, "client_host", stalled_client_host)
+    kubesim_etcd.spawn(lambda: gateway(kubesim_etcd.endpoint("etcd-1")).put("a", "1")).join()
+    assert kubesim_etcd.client().get("a").value == b"1"
+
+
+@virtual
+def test_a_function_gets_the_error_for_a_client_with_the_name_of_a_member(kubesim_etcd):
+    def ask():
+        with pytest.raises(ValueError, match="not the name of a member"):
+            kubesim_etcd.endpoint("etcd-1", client="etcd-2")
+        return "caught"
+
+    assert kubesim_etcd.spawn(ask).join() == "caught"

@@ -112,6 +112,26 @@ class ProcessThread:
             self.block(is_ready, self.runtime.clock.deadline_ns(seconds))
         return bool(is_ready())
 
+    def call_in_scheduler(self, function: Callable[[], object]) -> None:
+        """Yield, and have the scheduler call ``function`` just before it resumes this thread. Raises what ``function`` raises.
+
+        That is for work which must not overlap with the servers, since the scheduler runs them beside any thread that is slow.
+        """
+        errors: list[Exception | None] = []
+
+        def call_once() -> bool:
+            if not errors:
+                try:
+                    function()
+                    errors.append(None)
+                except Exception as error:
+                    errors.append(error)
+            return True
+
+        self.block(call_once)
+        if errors[0] is not None:
+            raise errors[0]
+
     def _yield_to_scheduler(self) -> None:
         self.is_running = False
         self.runtime.notify(self)

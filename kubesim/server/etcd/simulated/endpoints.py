@@ -86,14 +86,18 @@ class Endpoints:
     def endpoint(self, member: str, client: str) -> Endpoint:
         """Return the address at which a client on the host ``client`` reaches ``member``."""
         if client not in self._urls and current.thread is not None:
-            # Listening runs the servers' loop. The scheduler runs that loop too while a spawned function is slow to block, as in an import.
-            current.thread.block(lambda: True)
+            current.thread.call_in_scheduler(partial(self._serve_client, client))  # listening runs the servers' loop
+        else:
+            self._serve_client(client)
+        return self._address(member, client)
+
+    def _serve_client(self, client: str) -> None:
+        """Listen on the ports of a client host, unless that was done before."""
         if client not in self._urls:
             self._environment.client_host(client)  # raises for a member's name
             self._urls[client] = {}
             for each in self._apis:
                 self._listen(each, client)
-        return self._address(member, client)
 
     def spawn(
         self, command: Sequence[object], name: str | None, timeout: float, env: Mapping[str, str], members: Callable[[], list[str]]
