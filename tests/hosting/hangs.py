@@ -8,4 +8,12 @@ TIMEOUT_SECONDS = 120
 
 def time_out_when(monkeypatch, is_stuck):
     """Let ``TIMEOUT_SECONDS`` of real time pass at once for the scheduler of threads, as soon as ``is_stuck()`` is true."""
-    monkeypatch.setattr(runtime, "real_seconds", lambda: real_seconds() + (TIMEOUT_SECONDS if is_stuck() else 0))
+    skipped_seconds = 0
+
+    def read_clock():
+        nonlocal skipped_seconds
+        if is_stuck():
+            skipped_seconds = TIMEOUT_SECONDS
+        return real_seconds() + skipped_seconds
+
+    monkeypatch.setattr(runtime, "real_seconds", read_clock)

@@ -22,7 +22,9 @@ from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads import ProcessError, Processes
 from kubesim.hosting.threads.current import outside_process
 from kubesim.hosting.threads.patches import locks, patched
+from kubesim.hosting.threads.thread import FOR_HOLDER
 from kubesim.kernel import SECOND, Kernel
+from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when
 
 each_lock_type = pytest.mark.parametrize("new_lock", [threading.Lock, threading.RLock], ids=["Lock", "RLock"])
 
@@ -44,6 +46,11 @@ def hold(lock, seconds):
         start = monotonic()
         sleep(seconds)
     return start
+
+
+def time_out_at_wait_for_holder(monkeypatch, process):
+    [thread] = process.runtime.threads
+    time_out_when(monkeypatch, lambda: thread.real_wait is FOR_HOLDER)
 
 
 @contextmanager
@@ -276,7 +283,7 @@ def test_a_thread_on_the_real_clock_may_release_a_lock_whose_holder_ends_during_
 
 @pytest.mark.slow
 @each_lock_type
-def test_the_clock_goes_on_after_the_timeout_if_a_holder_on_the_real_clock_waits_for_it(new_lock):
+def test_the_clock_goes_on_after_the_timeout_if_a_holder_on_the_real_clock_waits_for_it(new_lock, monkeypatch):
     def hold_until_told():
         with lock:
             is_taken.set()
@@ -285,7 +292,8 @@ def test_the_clock_goes_on_after_the_timeout_if_a_holder_on_the_real_clock_waits
     lock, is_taken, is_told = new_lock(), threading.Event(), threading.Event()
     with Cluster(nodes=1) as cluster:
         start = cluster.spawn(monotonic).join()
-        waiter = cluster.spawn(hold, lock, 0, timeout=2)
+        waiter = cluster.spawn(hold, lock, 0, timeout=TIMEOUT_SECONDS)
+        time_out_at_wait_for_holder(monkeypatch, waiter)
         with in_real_thread(hold_until_told):
             is_taken.wait()
             try:
@@ -314,7 +322,8 @@ def test_a_holder_on_the_real_clock_costs_one_timeout_for_all_attempts_and_waite
     real_wait = Mock(wraps=locks._acquire_in_real_time)
     monkeypatch.setattr(locks, "_acquire_in_real_time", real_wait)
     processes.spawn(sleep, 600)  # keeps the hooks installed
-    waiters = [processes.spawn(poll, timeout=2), processes.spawn(hold, lock, 0, timeout=2)]
+    waiters = [processes.spawn(poll, timeout=TIMEOUT_SECONDS), processes.spawn(hold, lock, 0, timeout=TIMEOUT_SECONDS)]
+    time_out_at_wait_for_holder(monkeypatch, waiters[0])
     with ThreadPoolExecutor(1) as real_thread:
         first_hold = real_thread.submit(hold_until_told)
         is_taken.wait()

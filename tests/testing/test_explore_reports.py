@@ -8,6 +8,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.testing import builders, explore
 from kubesim.testing.exploration.run_checker import RunChecker
+from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when
 from tests.testing.controllers import kit
 from tests.testing.controllers.kit import delete, ensure, for_site, kopf_story, make, site, story, tolerating, violation
 
@@ -141,16 +142,18 @@ def test_certificates_are_loaded_at_their_first_use_even_after_the_operator_has_
 
 
 @pytest.mark.parametrize("start", ["spawn", "add_operator"])
-def test_a_hang_names_the_definition_that_is_not_served_yet(start):
+def test_a_hang_names_the_definition_that_is_not_served_yet(start, monkeypatch):
     def spin():
         kubernetes.ApiextensionsV1Api().create_custom_resource_definition(kit.definition(), _preload_content=False).read()
         while True:
             with suppress(kubernetes.ApiException):
                 return kubernetes.CustomObjectsApi().list_cluster_custom_object("example.com", "v1", "sites")
+            failed_lists.append(True)
 
-    assert kubernetes.ApiextensionsV1Api and kubernetes.CustomObjectsApi  # their import must not use up the timeout
+    failed_lists = []
+    time_out_when(monkeypatch, lambda: failed_lists)
     with Cluster(nodes=1) as cluster, pytest.raises(RuntimeError, match=r"sites\.example\.com is not established.*without sleeping"):
-        getattr(cluster, start)(spin, timeout=3)
+        getattr(cluster, start)(spin, timeout=TIMEOUT_SECONDS)
         cluster.run_for("1s")
 
 
