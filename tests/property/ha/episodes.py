@@ -361,6 +361,8 @@ def idle_between_faults(scene):
     electors = [each.elector for each in scene.plane.candidates]
     moves = list(scene.plane.address.moves)
     scene.rest(40)
+    if not scene.plane.idle.is_asleep:
+        scene.rest(5)  # a round of etcd compaction wakes it until each candidate has read its Lease again
     assert scene.plane.idle.is_asleep
     scene.expect_service(3, scene.clients)
     scene.run(4)
