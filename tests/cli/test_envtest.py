@@ -2,7 +2,6 @@
 
 import json
 import runpy
-import socket
 import ssl
 import subprocess
 import time
@@ -12,6 +11,8 @@ from urllib.error import HTTPError
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 import pytest
+
+from tests.ports import free_port
 
 pytest.importorskip("uvicorn")
 import jwt
@@ -29,11 +30,6 @@ from tests.server.live import CORE, Live
 pytestmark = pytest.mark.slow
 
 MAPS = f"{CORE}/configmaps"
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
 
 
 def eventually(function):

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import socket
 import subprocess
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import yaml
 from kubesim import Cluster
 from kubesim.cli.main import main
 from kubesim.kernel.time import SECOND
+from tests.ports import free_port
 from tests.testing.controllers.kit import IS_FULL
 from tools.go_overlay import write_overlay
 
@@ -41,11 +41,6 @@ def manager(go_build):
     program, result = go_build(EXAMPLE, "./cmd")
     assert result.returncode == 0 and "warning" not in result.stderr, result.stderr
     return program
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
 
 
 @pytest.fixture

@@ -23,6 +23,7 @@ from kubesim import Cluster, Quorum
 from kubesim.hosting.threads import ProcessError, links
 from kubesim.hosting.threads.patches import clocks
 from kubesim.testing import explore
+from tests.ports import free_port
 
 
 @contextmanager
@@ -214,8 +215,7 @@ def test_the_port_of_a_kopf_operator_is_free_when_it_has_ended_and_while_a_findi
     pytest.importorskip("kopf")
     from kubesim.testing import Violation
 
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     (tmp_path / "main.py").write_text(f"""
 import kopf, kubernetes, socket, threading
 PORT = {port}

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from kubesim.server.envtest.assets import write_assets
+from tests.ports import free_port
 
 pytestmark = pytest.mark.slow
 
@@ -21,8 +22,7 @@ while socket.socket().connect_ex(("127.0.0.1", int(sys.argv[1]))):
 @pytest.mark.parametrize(("name", "flag"), [("etcd", "--listen-client-urls=http://127.0.0.1:"), ("kube-apiserver", "--secure-port=")])
 def test_a_stand_in_ends_with_its_parent(tmp_path, name, flag):
     pytest.importorskip("uvicorn")
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     command = [sys.executable, "-c", TEST, str(port), write_assets(["--components=apiserver"], tmp_path) / name, f"{flag}{port}"]
     subprocess.run(command, stdout=subprocess.PIPE, timeout=120, check=True)  # returns when the stand-in has closed the pipe too
     with pytest.raises(ConnectionRefusedError):

@@ -7,7 +7,6 @@ import logging
 import os
 import random
 import secrets
-import socket
 import sys
 import textwrap
 import threading
@@ -18,6 +17,8 @@ from importlib import import_module, invalidate_caches
 from types import SimpleNamespace
 
 import pytest
+
+from tests.ports import free_port
 
 kopf = pytest.importorskip("kopf")
 import kubernetes  # noqa: E402
@@ -201,8 +202,7 @@ def test_a_finding_names_an_own_thread(write):
 
 
 def test_servers_metrics_threads_and_processes_end_with_each_life(cluster, write):
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     head = f"""
 import prometheus_client, signal, subprocess, sys, threading, time
 signal.signal(signal.SIGTERM, print)

@@ -13,6 +13,7 @@ from kubesim import Cluster
 from kubesim.hosting.external.program import ExternalProgram
 from kubesim.hosting.threads.clock import real_seconds
 from kubesim.testing import OperatorError, Violation, explore
+from tests.ports import free_port
 from tests.testing.controllers.kit import without_runs
 
 pytest.importorskip("uvicorn")
@@ -39,11 +40,6 @@ def with_arguments(*arguments, **options):
 
 def names(cluster):
     return [each["metadata"]["name"] for each in cluster.list("ConfigMap") if "ownerReferences" in each["metadata"]]
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
 
 
 def webhook(client_config):

@@ -4,7 +4,6 @@ import json
 import os
 import random
 import shutil
-import socket
 import subprocess
 import time
 from base64 import b64decode, b64encode
@@ -17,6 +16,7 @@ import pytest
 import kubesim
 from kubesim.etcd import Delete, Get, Key, Put, Range, Txn
 from kubesim.etcd.errors import status_of
+from tests.ports import free_port
 
 pytestmark = pytest.mark.slow
 
@@ -28,8 +28,7 @@ RELATIONS = {"__eq__": "EQUAL", "__ne__": "NOT_EQUAL", "__lt__": "LESS", "__gt__
 
 
 def free_url():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"http://127.0.0.1:{listener.getsockname()[1]}"
+    return f"http://127.0.0.1:{free_port()}"
 
 
 @pytest.fixture

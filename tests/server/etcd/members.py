@@ -8,27 +8,15 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections import deque
 from pathlib import Path
 from typing import Any
 
+from tests.ports import free_port
 from tests.zygote import Popen
 
 ROOT = Path(__file__).resolve().parents[3]
 START_SECONDS_MAX = 60.0
 LOOK_SECONDS = 0.01
-_recent_ports: deque[int] = deque(maxlen=100)
-
-
-def free_port() -> int:
-    """Return a port that nobody listens on. The system may offer one again before its server has bound it, so recent ones are skipped."""
-    while True:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            port = int(probe.getsockname()[1])
-        if port not in _recent_ports:
-            _recent_ports.append(port)
-            return port
 
 
 def wait_for_port(port: int, log: Path | None = None) -> None:

@@ -17,7 +17,8 @@ from typing import Any
 
 import pytest
 
-from tests.server.etcd.members import Member, Zygote, free_port
+from tests.ports import free_port
+from tests.server.etcd.members import Member, Zygote
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("etcd") and shutil.which("etcdctl")), reason="etcd-server and etcd-client of Debian are not installed"

@@ -19,8 +19,8 @@ from kubesim.server.etcd.files import DataDir
 from kubesim.server.etcd.flags import Flags
 from kubesim.server.etcd.peers import address_of
 from kubesim.server.etcd.process import Process
+from tests.ports import free_port
 from tests.server.etcd.faulty import Faulty
-from tests.server.etcd.members import free_port
 
 
 class Here:

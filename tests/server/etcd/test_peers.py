@@ -13,7 +13,7 @@ from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft import ConfState, Message, Snapshot
 from kubesim.etcd.wire.plain import unpack
 from kubesim.server.etcd.peers import MEMBERS, IncomingConnection, Peers, fetch_members
-from tests.server.etcd.members import free_port
+from tests.ports import free_port
 
 MINE = [MemberInfo(7, "http://127.0.0.1:1", "n0")]
 

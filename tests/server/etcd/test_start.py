@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.server.etcd.members import Member, Zygote, free_port
+from tests.ports import free_port
+from tests.server.etcd.members import Member, Zygote
 
 Make = Callable[..., Member]
 

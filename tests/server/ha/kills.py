@@ -21,7 +21,8 @@ import yaml
 
 from kubesim.api.errors import ApiError
 from kubesim.server.http_client import Client
-from tests.server.etcd.members import Member, Served, Zygote, free_port, wait_for_port
+from tests.ports import free_port
+from tests.server.etcd.members import Member, Served, Zygote, wait_for_port
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 WRITERS = 4

@@ -19,7 +19,8 @@ from kubesim.server.apiserver.storage.remote import changes_of, records_of
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 from kubesim.server.http_client import Client
 from kubesim.testing import builders
-from tests.server.etcd.members import Member, Zygote, free_port
+from tests.ports import free_port
+from tests.server.etcd.members import Member, Zygote
 from tests.server.ha.kills import MAPS, ApiServerProcess
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
