@@ -19,6 +19,7 @@ from time import monotonic, sleep
 import pytest
 
 from kubesim.hosting.threads import Killed, ProcessError, Processes, running, wait, wait_async, wait_until
+from kubesim.hosting.threads.current import outside_process
 from kubesim.kernel import EPOCH_NS, HOUR, SECOND, Kernel
 from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when
 
@@ -225,6 +226,28 @@ def test_no_garbage_collection_uses_up_the_real_time_in_which_a_killed_function_
         gc.set_threshold(*thresholds)
     assert log == [(1000, 0)]
     assert gc.isenabled()
+
+
+@pytest.mark.slow
+def test_a_function_whose_assertion_fails_in_a_slow_turn_is_not_interrupted_as_it_unwinds(processes, monkeypatch):
+    async def check():
+        raise AssertionError("planted")
+
+    async def main():
+        try:
+            await asyncio.gather(check(), return_exceptions=True)
+            await asyncio.sleep(5)
+        finally:
+            with outside_process():
+                sleep(0.2)  # a stall
+            log.append("unwound")
+
+    log = []
+    monkeypatch.setattr("kubesim.hosting.threads.runtime.ASSUME_BLOCKED_SECONDS", 0)
+    monkeypatch.setattr("kubesim.hosting.threads.runtime.EXIT_SECONDS", TIMEOUT_SECONDS)
+    with pytest.raises(AssertionError, match="planted"):
+        processes.spawn(main).join()
+    assert log == ["unwound"]
 
 
 def test_a_retry_loop_that_catches_everything_is_killed_too(processes):

@@ -315,6 +315,8 @@ class Runtime:
                 thread.is_detached = True
                 self._leave_behind(thread, is_parked=False)
                 return
+        if thread.is_running and thread.real_wait is None:  # the process died in this turn; ``unwind`` would interrupt its clean-up at once
+            self._wait(thread, EXIT_SECONDS)
 
     def _leave_behind(self, thread: ProcessThread, is_parked: bool) -> None:
         thread.is_left_behind = True
