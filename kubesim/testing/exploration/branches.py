@@ -17,6 +17,7 @@ from functools import partial
 
 from kubesim.drive.deadline import Deadline
 from kubesim.forking.child_process import Detour, finish_detour, is_in_detour
+from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.trace import Trace
@@ -36,7 +37,10 @@ class BranchingRunner:
     def __init__(self, checker: RunChecker) -> None:
         self._checker = checker
         self._trials = Trials(checker)
-        self._steps = {step for step, revision in checker.revisions_at_forkable_steps.items() if revision >= REVISIONS_MIN}
+        # A run can be forked only if all controllers are plain reconcile functions.
+        can_fork = all(Capability.CALLED_DIRECTLY in each.capabilities for each in checker.reference.controllers.values())
+        revisions = checker.fault_free.revisions_at_forkable_steps if can_fork else {}
+        self._steps = {step for step, revision in revisions.items() if revision >= REVISIONS_MIN}
 
     def __call__(self, plans: Sequence[Plan]) -> Iterator[Outcome]:
         """Yield the outcome of each plan."""

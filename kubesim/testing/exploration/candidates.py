@@ -1,11 +1,9 @@
-"""List the *plans* that ``explore`` tries. A plan is the faults (``Injection``) of one run, all of which a real cluster can have.
+"""List the plans that ``explore`` tries, from the ``Trace`` of an earlier run. A real cluster can have each of their faults.
 
-The plans are derived from the ``Trace`` of an earlier run. A fault is placed either at a point or at a step. ``writes_by_step`` has the
-scenario's own writes that precede each step.
+A fault is placed either at a point or at a step. ``writes_by_step`` has the scenario's own writes that precede each step.
 
-An ``Injection`` counts the requests or steps before it in ``after``. If it has ``through``, it lasts until that step. ``lag`` is how many
-revisions an apiserver is behind when the controller restarts on it. A fault at a watch event always lasts for its ``seconds``. There,
-``through`` means that the steps before that one do not wait for the stalled watch, so that the scenario goes on while the cache is stale.
+A fault at a watch event always lasts for its ``seconds``. There, ``through`` means that the steps before that one do not wait for the
+stalled watch, so that the scenario goes on while the cache is stale.
 
 There are two groups of plans. The first has a simple fault at each point: a request fails or loses its answer, the controller crashes just
 before or after a write, or a watch event is delayed or *coalesced* (merged with later events of its object). The second group has faults
@@ -73,7 +71,6 @@ def _points(trace: Trace, *verbs: str) -> list[FaultPoint]:
 def _plans_with_lost_lease(trace: Trace, controllers: Mapping[str, Program]) -> Iterator[Plan]:
     """Yield plans in which a leader cannot renew its Lease. A process without a rival would only exit, as in a crash."""
     for renewal in trace.renewals.values():
-        # Each ``renewal`` is a ready-made ``lose-lease`` fault at the first renewal of a Lease in some step.
         is_lone_process = len(controllers) == 1 and Capability.OS_PROCESS in controllers[renewal.user].capabilities
         if not trace.fault_count and not is_lone_process:
             yield (renewal._replace(seconds=LONG_FAULT_SECONDS),)

@@ -2,8 +2,8 @@
 
 The effect of a command is in no Kubernetes object, so comparing the objects of two runs would not show a lost one.
 
-The rule is: a command that succeeds without faults has to succeed under faults too, after the same write of the user's scenario (test
-function) or a later one. It may run more often, since no controller can rule that out if it crashes right after the command.
+The rule is: a command that succeeds without faults has to succeed under faults too, after the same write of the scenario or a later one.
+It may run more often, since no controller can rule that out if it crashes right after the command.
 
 In a command, a generated word, such as a password, is replaced by the wildcard ``ANY_WORD``.
 """

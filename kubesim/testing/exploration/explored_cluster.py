@@ -1,8 +1,8 @@
-"""The ``Cluster`` that ``explore`` passes to the user's test function, the *scenario*.
+"""The ``Cluster`` that ``explore`` passes to the scenario.
 
 It differs from an ordinary cluster in two ways. Each ``run_*`` call is a *step*, which it reports to the ``Run``, so that faults can be
 placed at steps and states compared after them. And it is patient under faults: timeouts are longer, and a request that fails because the
-operator's webhook is down is sent again.
+operator's webhook is down is sent again. A call of the form ``Cluster.run_for(cluster, ...)`` bypasses all this, and is no step.
 """
 
 from collections.abc import Callable
@@ -116,8 +116,7 @@ class ExploredCluster(Cluster):
                 return self
             # A planned fault may stall a watch until a later step (``through``). Then stop waiting as soon as it does.
             if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
-                with run.tolerating_timeout():
-                    super().run_until(lambda _: run.injector.is_watch_stalled or self.converged, timeout)
+                run.await_condition(lambda _: run.injector.is_watch_stalled or self.converged, timeout)
                 if run.injector.is_watch_stalled:
                     return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
             has_converged = converge(self, self._with_recovery_time(timeout), progress)
@@ -134,7 +133,7 @@ class ExploredCluster(Cluster):
         run = self._exploration_run
         if not in_process(self.kernel):  # a spawned function is no part of the scenario
             run.applied += manifest.items
-            manifest = replace(manifest, items=tuple(filter(None, map(run.substitute, manifest.items))))
+            manifest = replace(manifest, items=tuple(filter(None, map(run.setup.substitute, manifest.items))))
         return self._retrying(partial(super()._apply, manifest))
 
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:

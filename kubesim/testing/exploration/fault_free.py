@@ -13,7 +13,7 @@ from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import causes, oracles, programs
 from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.reference import Reference
-from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.run import Run, played
 from kubesim.testing.exploration.side_runs import play_side_run
 from kubesim.testing.exploration.trace import Write
 from kubesim.testing.search.difference import Difference
@@ -76,9 +76,7 @@ def hidden_leaks(run: Run) -> list[Finding]:
         kind = parent.obj["kind"]
         setup = replace(run.setup, step_limit=creation.step + 1, substitute=lambda item: None if item.object["kind"] == kind else item)
         # The scenario may well fail without one of its inputs, so that is not reported.
-        probe = Run(setup)
-        with probe.cluster:
-            probe.play()
+        with played(setup) as probe:
             probe.run_extra_hour()
         trace = probe.trace
         return trace.step > creation.step and all(each.resource != creation.resource for each in trace.controller_creations)

@@ -1,7 +1,6 @@
 """Recognizes the requests that the operator framework kopf sends itself, and two failures of kopf that no handler can prevent.
 
-kubesim's ``explore`` reruns a test of an operator with faults injected into its API requests. It reports those two failures as warnings
-and not as violations, since the user cannot fix them:
+``explore`` reports those two failures as warnings and not as violations, since the user cannot fix them:
 
 - ``SPLIT_STATUS``: kopf patches an object, and then its status in a second request. A crash between the two loses the status.
 - ``LOST_FINALIZER``: if the response to the patch that adds its finalizer is lost, kopf does not call the handlers.

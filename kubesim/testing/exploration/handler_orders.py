@@ -4,7 +4,7 @@ If two Sites are created together, either may get the first port. A fault that o
 runs that are made here, the handlers of different objects run one after another, so no update is lost in them.
 
 ``explore`` asks for these states when a run with a fault ends otherwise than the *usual* run, which has no faults. A ``HandlerOrder``
-lists the objects (*subjects*) for each *step*, which is one ``run_*`` call of the test: ``{0: ("Site default/b", "Site default/a")}``.
+lists the objects (*subjects*) for each step: ``{0: ("Site default/b", "Site default/a")}``.
 """
 
 from collections.abc import Callable, Hashable, Iterator

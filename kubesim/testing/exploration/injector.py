@@ -1,13 +1,10 @@
-"""Inject the planned faults into one run of ``explore``. A *plan* is a tuple of ``Injection``, each of which is one fault.
+"""Inject the planned faults into one run of ``explore``.
 
 There are two ways to place a fault:
 
 - At a request or a watch event. The fault is handed to the cluster's interceptor of API faults, which lets ``after`` matching requests pass
   and then fails the next one.
 - At a step. A crash or a pause is started here when step number ``after`` begins, and a restart when that step ends.
-
-Steps are numbered from 0. A fault with ``through`` lasts until that many steps have finished. A fault's ``user`` is the name of the
-controller that it hits, and its ``lag`` is how many revisions the apiserver is behind when that controller restarts.
 
 A crash or a pause with ``through`` is a *suspension*. ``_suspend_controller`` starts it, and sets ``missed_steps``. ``around_step`` ends it
 when the step ``missed_steps.stop`` begins. If the scenario ends before that, the run calls ``resume_controller`` itself.

@@ -30,7 +30,7 @@ class FaultPoint(NamedTuple):
     number: int  # its position among all requests and events of the run
     time_ns: int  # since the cluster's start
     obj: Object | None = None  # the object that a request names, as it was before the request
-    call_site: CallSite = ()  # known only for a kopf operator's own requests in a run without faults
+    call_site: CallSite = ()  # the user's lines that sent it; known only for a kopf operator's own requests in a run without faults
 
     @property
     def target(self) -> Object | None:

@@ -9,8 +9,6 @@ A search of a real operator has hundreds of runs of several seconds each, so its
 - ``UNLIKELY``: the remaining faults.
 
 The first plan of each kind of fault is moved forward, so that a short search tries every kind.
-
-A point's *effect* is what its request has stored or run.
 """
 
 from collections import Counter

@@ -13,7 +13,7 @@ from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, SILENT_WEBHOOK, Capability, Program
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, format_duration
-from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.run import Run, Setup, played
 from kubesim.testing.exploration.side_runs import note_failure
 from kubesim.testing.exploration.trace import Trace, Write, display_name
 
@@ -69,12 +69,9 @@ def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]
     This repeats the scenario several times. Each run stops at a step after which the scenario would write an object, or at the last step.
     The cluster then runs for another day without faults, to see whether the program writes anything.
     """
-    # A write's ``step`` is the number of steps that were over when it was made, and ``trace.step`` is the number of all steps.
     steps = sorted({each.step for each in trace.scenario_writes} - {0} | {trace.step})
     for step_count in steps:
-        run = Run(replace(setup, step_limit=step_count))
-        with run.cluster:
-            run.play()
+        with played(replace(setup, step_limit=step_count)) as run:
             found = None if run.finding else _find_late_write(run)
             note_failure(run)
         if found is not None:

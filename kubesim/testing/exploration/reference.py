@@ -7,21 +7,20 @@ seeds, other orders of reconciliation or an extra hour, are made when they are f
 a password that was generated twice. A program is *exclusive* if only one copy of it can run at a time, so a further run has to kill it.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 
 from kubesim.api import meta
-from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.commands import ExpectedCommands
 from kubesim.testing.exploration.exemptions.generated import GeneratedValues, name_patterns
 from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.handler_orders import HandlerOrders
-from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.run import Run, Setup, played
 from kubesim.testing.exploration.side_runs import note_failure, play_side_run
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
-from kubesim.testing.exploration.trace import Trace
+from kubesim.testing.exploration.trace import Trace, Write
 from kubesim.testing.search.difference import OBJECT_COUNT, Difference
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -31,11 +30,7 @@ RECONCILE_ORDER_COUNT = 24
 
 
 class Reference:
-    """The end state of a fault-free run. Construct it while the run's cluster is still open.
-
-    Several methods ask for a run's ``scenario_ran_ahead``. It is true if the scenario went on while the controller was down or still
-    recovering from a fault, so that the controller may never have seen some of the scenario's states.
-    """
+    """The end state of a fault-free run. Construct it while the run's cluster is still open."""
 
     def __init__(self, run: Run, variation_count: int = SEED_VARIATION_COUNT, whole: "Reference | None" = None) -> None:
         self._whole = whole  # the reference of the whole scenario, if this one is cut off
@@ -46,8 +41,6 @@ class Reference:
         self.controllers = dict(run.cluster.supervisor.controllers)
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
         self._variation_count = variation_count if self.is_deterministic else 1
-        # Whether a run can be forked (see ``branches.py``), which requires that all controllers are plain reconcile functions.
-        self.can_be_forked = all(Capability.CALLED_DIRECTLY in each.capabilities for each in self.controllers.values())
 
     def prepare(self) -> None:
         """Call this after closing the run's cluster.
@@ -83,6 +76,11 @@ class Reference:
         """Return the name of an object of ``state`` as in a ``Difference``."""
         return self.with_name_patterns(state).name_of(obj)
 
+    def is_any_written(self, differences: Sequence[Difference], writes: Iterable[Write], state: State) -> bool:
+        """Whether one of ``writes``, which are from the run of ``state``, is to an object of the differences."""
+        written = {self.name_of(state, each.obj) for each in writes}
+        return any(each.name in written for each in differences)
+
     @cached_property
     def missed_changes(self) -> list[Difference]:
         """The changes that the controller has missed even without faults, as when it lacks a watch.
@@ -94,9 +92,7 @@ class Reference:
         writes = self.state.trace.controller_writes
         if writes and writes[-1].revision == self.state.trace.revisions[-1]:
             return []
-        run = Run(self.setup)
-        with run.cluster:
-            run.play()
+        with played(self.setup) as run:
             run.run_extra_hour()
             note_failure(run)
             states = [run.state()]

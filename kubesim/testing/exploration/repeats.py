@@ -2,18 +2,6 @@
 
 Many plans are equivalent. For example, a timer that lists thirty resources in a loop handles an error of each list with the same code, so
 one run is enough. The user can still replay a plan that is left out.
-
-A fault (``Injection``) says, for example, "answer the operator's third create of a Secret with 500". Its ``target`` is the user, verb and
-resource of the request, and ``after`` counts the earlier such requests, here 2. These values of its ``kind`` matter here:
-
-- ``INTERNAL``: the request is refused with 500.
-- ``LOST_ANSWER``: the request is handled, but its response is lost.
-- ``CRASH_BEFORE`` and ``CRASH_AFTER``: the controller crashes just before or after the request is handled, and is restarted.
-
-A point's ``call_site`` is the lines of the user's code that have sent the request.
-
-kopf is the Python operator framework. It calls the user's *handlers*, and also sends patches of its own, to add its finalizer and to record
-the handlers' progress in annotations.
 """
 
 from collections.abc import Hashable, Sequence
@@ -48,7 +36,6 @@ def _is_crash_after_finalizer(fault: Injection, trace: Trace) -> bool:
     if point is None or fault.kind != api.CRASH_AFTER or fault.through:
         return False
     write = trace.write_of(point)
-    # ``previous`` is the object before the write, and ``obj`` after it. ``write`` is None if the request has changed nothing.
     if write is None or write.previous is None or not write.is_bookkeeping:  # bookkeeping changes only kopf's own fields
         return False
     if meta.annotations_of(write.obj) != meta.annotations_of(write.previous):  # a handler has run, and the finalizer is its own
@@ -90,6 +77,5 @@ def _group_of(plan: Plan, state: State) -> Hashable:
         return in_step._replace(resource=""), point.call_site
     # One line of a controller may write "Pending" and later "Ready". Those are different cases, so the stored values count too.
     write = trace.write_of(point)
-    # ``ignore.fields`` yields the fields that are *not* ignored in comparisons. ``normalize`` puts placeholders for generated values.
     stored = write and state.normalize(str([*state.ignore.fields(write.obj)]))
     return in_step, point.call_site, request.name, effect, stored

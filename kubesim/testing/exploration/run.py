@@ -1,8 +1,7 @@
 """Run a test scenario once on a new cluster, and record its first failure. ``explore`` makes many such runs, each with other faults.
 
-Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of ``ExploredCluster``, so they do not count as steps. Steps are
-numbered from 0, so ``trace.step`` is both the number of the current step and the count of those that are over. ``Run.play`` adds a last
-step of its own, in which the cluster converges.
+``trace.step`` is both the number of the current step and the count of those that are over. ``Run.play`` adds a last step of its own, in
+which the cluster converges.
 
 A fault can keep a controller down while the scenario goes on. An assertion of the scenario may then fail although the controller has no
 bug. Such a failure is recorded as the ``excused_failure``, and not as the run's ``finding``.
@@ -17,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.config import ClusterConfig
+from kubesim.cluster.config import ClusterConfig, Duration
 from kubesim.drive.deadline import Deadline
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.forking.child_process import finish_detour, is_in_detour
@@ -27,7 +26,7 @@ from kubesim.hosting.cluster.supervisor import CONCURRENT_WRITE_LABEL
 from kubesim.hosting.contract import OWN_THREAD, Capability, OperatorError, Program
 from kubesim.hosting.threads import in_process
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import MINUTE, SECOND
+from kubesim.kernel.time import HOUR, MINUTE, SECOND
 from kubesim.testing import convergence
 from kubesim.testing.exploration import causes, symptoms, timeline
 from kubesim.testing.exploration.explored_cluster import RECOVERY_NS, ExploredCluster
@@ -95,7 +94,6 @@ class Run:
         expects_faults: Whether the run has a plan, or may get one from ``before_step``.
         revisions_at_forkable_steps: By step, the revision at its start, if ``branches.py`` could fork the cluster then.
         applied: What the scenario has applied, as it gave it.
-        substitute: That of the setup, unless the caller replaces it.
         operator_accounts: The namespace and the name of each operator's ServiceAccount.
         finding: The first failure, or None.
         excused_failure: What the scenario raised because it checked before the controller could have recovered from a fault.
@@ -119,7 +117,6 @@ class Run:
         self._before_step = before_step
         self.revisions_at_forkable_steps: dict[int, int] = {}
         self.applied: list[Item] = []
-        self.substitute = setup.substitute
         self.operator_accounts: set[tuple[str, str]] = set()
         self.finding: Finding | None = None
         self.excused_failure: Finding | None = None
@@ -173,7 +170,7 @@ class Run:
         """Shift the revisions and the time of a variation."""
         for _ in range(self.setup.variation):  # the writes to kube-public serve only to use up revisions
             self._supervisor.simulate_concurrent_write(RequestInfo("patch", "namespaces", namespace="", name="kube-public", user=""))
-            Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
+            self.pass_time(VARIATION_NS)
         self._reseed_uids(self.setup.config.seed, "start")
 
     def _reseed_uids(self, seed: int, phase: str) -> None:
@@ -208,7 +205,7 @@ class Run:
 
     @property
     def scenario_ran_ahead(self) -> bool:
-        """Whether the scenario went on while the controller was down, or still recovering from a fault."""
+        """Whether the scenario went on while the controller was down or still recovering, and so may never have seen some states."""
         return self._has_outrun_recovery or self.injector.missed_steps.stop > 0
 
     def note_request(self, resource: str) -> None:
@@ -248,7 +245,7 @@ class Run:
         with self._recording_failure():
             for controller in self.controllers:
                 controller.wait_in_real_time()
-            Cluster.run_for(self.cluster, "1h")
+            self.pass_time(HOUR)
             if self.finding is None:
                 self._run_until_converged()
 
@@ -257,6 +254,18 @@ class Run:
         with self._recording_failure():
             action()
             self._run_until_converged()
+
+    def pass_time(self, duration_ns: int) -> None:
+        """Run the cluster for some time, without counting as a step."""
+        Cluster.run_for(self.cluster, Nanoseconds(duration_ns))
+
+    def await_condition(self, condition: Callable[[Cluster], object], timeout: Duration) -> None:
+        """Wait for a condition that need not come true, without counting as a step. A hot loop ends the wait, and becomes a warning."""
+        try:
+            Cluster.run_until(self.cluster, condition, timeout)
+        except NotConverged as error:
+            if convergence.is_hot_loop(error):
+                self.warnings.append(Finding("hot-loop", str(error).splitlines()[0]))
 
     def _run_until_converged(self) -> None:
         """Run until the cluster has converged, without counting as a step. Raises NotConverged, unless a CronJob explains that."""
@@ -371,15 +380,6 @@ class Run:
                 raise
             self._on_error(error)
 
-    @contextmanager
-    def tolerating_timeout(self) -> Iterator[None]:
-        """Wrap a wait that need not succeed. A hot loop ends it with the same exception as a timeout, and becomes a warning."""
-        try:
-            yield
-        except NotConverged as error:
-            if convergence.is_hot_loop(error):
-                self.warnings.append(Finding("hot-loop", str(error).splitlines()[0]))
-
     def _on_error(self, error: BaseException) -> None:
         """Record an error of the scenario as the ``finding``, or as the ``excused_failure``. The first of each is kept."""
         if isinstance(error, NotConverged) and not self.injector.is_controller_down:
@@ -448,7 +448,7 @@ class Run:
         has_retried_until_timeout = self.finding and self._retry_key and self.health.retries()
         if has_retried_until_timeout:  # that was the hour, so only the next retry is awaited
             with self._recording_failure():
-                Cluster.run_for(self.cluster, Nanoseconds(KNOWN_RETRY_NS))
+                self.pass_time(KNOWN_RETRY_NS)
         else:
             self.run_extra_hour()
         for finding, is_serious in self.health.findings():
@@ -495,6 +495,15 @@ class Run:
         if self.finding is None:
             self.finding = finding
             self.cluster.kernel.soon(_stop)
+
+
+@contextmanager
+def played(setup: Setup, plan: Plan = (), finish: Callable[[Run], object] | None = None) -> Iterator[Run]:
+    """Play a new run, and keep its cluster open for the enclosed code. ``finish`` is as for ``Run.play``."""
+    run = Run(setup, plan)
+    with run.cluster:
+        run.play(finish)
+        yield run
 
 
 def _config_of(setup: Setup) -> ClusterConfig:

@@ -1,12 +1,9 @@
-"""Make and check the runs of ``explore``, which tests a user's controllers by running a test function, the *scenario*, under faults.
+"""Make and check the runs of ``explore``. The search (``testing/search``) chooses each plan, and ``RunChecker`` returns its ``Evidence``.
 
-The search (``testing/search``) chooses each plan. ``RunChecker`` plays it, and returns the ``Evidence``.
+The run without faults is checked first (``fault_free.py``), and becomes the reference. Each run with faults has to reach the same objects
+as the reference: at its end, which is checked here, and after each step (``step_states.py``).
 
-The run without faults is checked first (``fault_free.py``), and becomes the *reference*. Each run with faults has to reach the same objects
-as the reference: at its end, which is checked here, and after each *step*, that is, each ``run_*`` call (``step_states.py``).
-
-An assertion of the scenario may fail only because the controller is still recovering from a fault. Such an *excused failure* is *set aside*
-as a doubt. ``script.py`` then makes the scenario's remaining writes, so that the other checks can go on.
+A run's ``excused_failure`` is *set aside* as a doubt. ``script.py`` then makes the scenario's remaining writes, for the other checks.
 
 ``check`` is the core. It makes these checks in order, and stops at the first finding: the failures during the run itself, the end state,
 the controllers' health, their commands and generated values, and the state after each step. A run that passes offers *extensions* to the
@@ -37,7 +34,7 @@ from kubesim.testing.exploration.explored_cluster import NeedsWallClock
 from kubesim.testing.exploration.recovery import Recovery
 from kubesim.testing.exploration.reference import Reference, end_state, kill_exclusive_programs
 from kubesim.testing.exploration.repeats import without_repeats
-from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.run import Run, Setup, played
 from kubesim.testing.exploration.side_runs import CERTAIN_FAILURES, side_unchecked, side_warnings
 from kubesim.testing.exploration.step_states import StepStates
 from kubesim.testing.search.contract import Evidence, Subject
@@ -57,7 +54,6 @@ class RunChecker(Subject):
         trace: Its record of requests and writes.
         reference: Its end state, with the methods that compare another run with it.
         warnings: Its warnings, by name.
-        revisions_at_forkable_steps: The steps at which ``branches.py`` may fork a run, each with the revision at its start.
     """
 
     def __init__(self, setup: Setup) -> None:
@@ -80,13 +76,10 @@ class RunChecker(Subject):
         self._recovery = Recovery(self.reference)
         self._step_states = StepStates(run, self.reference, self._run_truncated)
         self._actors = ActorChecker(run, self.reference, self._step_states.reference_at)
-        self.revisions_at_forkable_steps = run.revisions_at_forkable_steps if self.reference.can_be_forked else {}
 
     def _run_fault_free(self, setup: Setup) -> Run:
         """Make and check the run without faults, and set ``reference`` and the other attributes that come from it."""
-        run = Run(setup)
-        with run.cluster:
-            run.play()
+        with played(setup) as run:
             self.violations = [*map(run.violation, fault_free.check(run, self.warnings))]
             self.warnings |= programs.caveats(run)
             self.fixed_ports = programs.ports(run)
@@ -156,9 +149,7 @@ class RunChecker(Subject):
     def check_determinism(self) -> None:
         if not self.reference.controllers:
             raise ValueError("the scenario has no controller to test; expected a call of cluster.add_controller or cluster.add_operator")
-        run = Run(self.setup)
-        with run.cluster:
-            run.play()
+        with played(self.setup) as run:
             fault_free.await_cleanup(run)
             self.fixed_ports &= programs.ports(run)  # a port is fixed only if every run without faults has used it
             differences = self._strict_differences(run) if self.is_deterministic else self.reference.differences(run)
@@ -256,9 +247,7 @@ class RunChecker(Subject):
         It cannot if the scenario does more than write there, such as change a mock or start a program. To find out, this makes a run
         without faults with that replacement, and compares its end with the reference.
         """
-        control = Run(replace(self.setup, step_limit=steps))
-        with control.cluster:
-            control.play(partial(script.follow, self.fault_free))
+        with played(replace(self.setup, step_limit=steps), finish=partial(script.follow, self.fault_free)) as control:
             has_all_programs = control.cluster.supervisor.controllers.keys() == self.reference.controllers.keys()
         # A scenario cannot be cut off before its first step, since a ``step_limit`` of 0 means none. The control run then shows nothing.
         is_complete = bool(steps) and has_all_programs and control.finding is None
@@ -333,17 +322,13 @@ class RunChecker(Subject):
 
     def _run_truncated(self, reference: Reference, plan: Plan) -> tuple[Run, Violation | None]:
         """Run the cut-off scenario of ``reference`` with the faults of ``plan``. Return the run, and its violation or None."""
-        run = Run(reference.setup, plan)
-        with run.cluster:
-            run.play(self._finish_scenario)
+        with played(reference.setup, plan, self._finish_scenario) as run:
             finding = run.finding or self._check_end_state(reference, run)
             return run, finding and run.violation(finding)
 
     def _run_with_convergence(self, plan: Plan) -> Violation | None:
         """Find out whether an assertion of the scenario fails even if the controller has time to recover."""
-        run = Run(replace(self.setup, converges_after_each_step=True), plan)
-        with run.cluster:
-            run.play()
+        with played(replace(self.setup, converges_after_each_step=True), plan) as run:
             return run.finding and run.violation(run.finding)
 
     @cached_property

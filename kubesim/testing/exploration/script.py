@@ -5,8 +5,7 @@ after an exception. So its remaining writes and *steps* (``run_*`` calls) are co
 """
 
 from kubesim.apiserver.requests import Request
-from kubesim.cluster.cluster import USER, Cluster
-from kubesim.kernel.durations import Nanoseconds
+from kubesim.cluster.cluster import USER
 from kubesim.testing.convergence import converge
 from kubesim.testing.exploration.run import Run
 
@@ -21,7 +20,7 @@ def follow(fault_free: Run, run: Run) -> None:
         if step + 1 == fault_free.trace.step:
             return  # ``Run.play`` adds the last step itself
         with run.step():
-            Cluster.run_for(run.cluster, Nanoseconds(ends_ns[step + 1] - ends_ns[step]))
+            run.pass_time(ends_ns[step + 1] - ends_ns[step])
             if step in fault_free.steady_steps:
                 converge(run.cluster)
 

@@ -5,7 +5,7 @@ an hour may appear in no other run.
 """
 
 from kubesim.hosting.failures import failed_assertion
-from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.run import Run, Setup, played
 from kubesim.testing.search.report import Finding
 
 CERTAIN_FAILURES = ("hot-loop", "invariant")  # unlike a timeout, these do not follow from the way in which a scenario is written
@@ -13,9 +13,7 @@ CERTAIN_FAILURES = ("hot-loop", "invariant")  # unlike a timeout, these do not f
 
 def play_side_run(setup: Setup, runs_extra_hour: bool = False) -> Run:
     """Return a finished run. If it has failed, add that to ``setup.side_failures``."""
-    run = Run(setup)
-    with run.cluster:
-        run.play()
+    with played(setup) as run:
         if runs_extra_hour and run.finding is None:
             run.run_extra_hour()
         note_failure(run)

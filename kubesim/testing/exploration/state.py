@@ -1,8 +1,4 @@
-"""A snapshot of a cluster's objects that ``explore`` can compare with the snapshot of another run.
-
-Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
-with placeholders (normalized) before a comparison. For example, the Pod "web-x7k2p" gets the normalized name "Pod default/web-*".
-"""
+"""A snapshot of a cluster's objects that ``explore`` can compare with that of another run, once ``normalizer.py`` has normalized both."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping

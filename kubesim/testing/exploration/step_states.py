@@ -6,8 +6,6 @@ Right after a step, however, a controller under a fault may only be late. So a m
 the scenario after that step and then converge: one without faults, which is the ``Reference``, and one with the same faults. If they still
 differ, that is a violation. If the mismatch can be neither confirmed nor ruled out, it becomes a *doubt*, and the run neither passes nor
 fails.
-
-Steps are numbered from 0 in the code, and from 1 in messages. So a scenario that ends after ``step`` has ``step + 1`` steps.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -15,11 +13,10 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import NamedTuple
 
-from kubesim.cluster.cluster import Cluster
-from kubesim.kernel.time import HOUR
+from kubesim.kernel.time import HOUR, MINUTE
 from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.reference import Reference
-from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.run import Run, played
 from kubesim.testing.exploration.side_runs import note_failure
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.symptoms import symptom_of
@@ -27,7 +24,7 @@ from kubesim.testing.search.difference import Difference, beyond
 from kubesim.testing.search.plan import Plan
 from kubesim.testing.search.report import Finding, Violation
 
-RESYNC_WAIT = "10m"
+RESYNC_WAIT_NS = 10 * MINUTE
 NEVER_CONVERGES_REASON = (
     "It cannot be checked, because the scenario fails or does not converge when it is cut off there, even without faults. If the "
     "controller works periodically, follow that step with one that suspends the work and keeps its objects."
@@ -75,16 +72,14 @@ class StepStates:
         return next(filter(None, map(self._check_mismatch, self._mismatches(run))), None)
 
     def keeps_other_object_count(self, run: Run) -> bool:
-        """Whether ``run`` has too few or too many objects after a step of ``steady_states``, even ``RESYNC_WAIT`` later.
+        """Whether ``run`` has too few or too many objects after a step of ``steady_states``, even ``RESYNC_WAIT_NS`` later.
 
         This takes one short run, where ``check`` takes several long ones.
         """
         for _, step, expected, found in self._mismatches(run):
             if step in self.steady_states and _differs_in_count(expected, found):
-                truncated = Run(replace(run.setup, step_limit=step + 1), run.plan)
-                with truncated.cluster:
-                    truncated.play()
-                    truncated.converge(partial(Cluster.run_for, truncated.cluster, RESYNC_WAIT))
+                with played(replace(run.setup, step_limit=step + 1), run.plan) as truncated:
+                    truncated.converge(partial(truncated.pass_time, RESYNC_WAIT_NS))
                     return _differs_in_count(expected, truncated.state())
         return False
 
@@ -163,9 +158,7 @@ class StepStates:
 
     def _make_truncated_reference(self, steps: int) -> Reference | None:
         """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
-        run = Run(replace(self._full_reference.setup, step_limit=steps))
-        with run.cluster:
-            run.play()
+        with played(replace(self._full_reference.setup, step_limit=steps)) as run:
             if run.finding is not None:
                 note_failure(run)
                 return None

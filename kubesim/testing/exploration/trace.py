@@ -7,7 +7,7 @@ The scenario's requests have the user name ``USER``. A later run finds a point a
 controller".
 
 The ``on_...`` methods are observers that the run registers. They pass on what they see to two helpers: ``PointRecorder`` lists the points,
-and ``KopfObserver`` recognizes what kopf, a Python framework for operators, does of its own accord.
+and ``KopfObserver`` recognizes what kopf does of its own accord.
 """
 
 from bisect import bisect
@@ -82,11 +82,9 @@ class Trace:
 
     Attributes:
         planned_kinds: The kinds of fault that ``explore`` injects in this run. Any other was injected by the scenario itself.
-        points: The requests and events after the last injected fault, at which a further fault can be injected. A request that is repeated
-            while the cluster is unchanged is listed once.
+        points: Those of the ``recorder``, as are ``effects``.
         writes: The writes of the scenario, and those of the controllers under test that changed more than timestamps and ignored fields.
         commands: What the controllers ran in containers.
-        effects: By the ``number`` of a point, what its request stored or ran. Requests that do the same have equal strings.
         creations: The write that created each object, by uid.
         deletions: The first delete of each object, by uid.
         revisions: The revisions of all writes, except for those of Leases and Events.

@@ -106,27 +106,27 @@ class PrintedDifference(Difference):
         return "\n".join([f"{self.name}:", *lines, *more])
 
 
-def only_where(differences: Sequence[Difference], is_wanted: Callable[[Difference, str], bool]) -> list[Difference]:
-    """Keep the paths for which ``is_wanted(difference, path)`` holds, and the differences that still have one."""
+def only_where(differences: Sequence[Difference], is_wanted: Callable[[Difference, FieldChange], bool]) -> list[Difference]:
+    """Keep the fields that are wanted, and the differences that still have one. A missing or extra object is the field ``OBJECT_COUNT``."""
     remaining = []
     for difference in differences:
-        wanted_paths = {path for path in difference.paths if is_wanted(difference, path)}
-        if wanted_paths:
-            fields = [field for field in difference.fields if field[0] in wanted_paths]
-            remaining.append(difference._replace(fields=fields))
+        changes = difference.fields or [FieldChange(OBJECT_COUNT, (), ())]
+        wanted = [change for change in changes if is_wanted(difference, FieldChange(*change))]  # a printed one is a plain tuple
+        if wanted:
+            remaining.append(difference._replace(fields=wanted) if difference.fields else difference)
     return remaining
 
 
 def shared(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
     """Return what differs in the same objects and fields in ``others`` too."""
     other_places = _places(others)
-    return only_where(differences, lambda difference, path: (difference.name, path) in other_places)
+    return only_where(differences, lambda difference, change: (difference.name, change.path) in other_places)
 
 
 def beyond(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
     """Return the differences without the objects and fields that are in ``others``."""
     other_places = _places(others)
-    return only_where(differences, lambda difference, path: (difference.name, path) not in other_places)
+    return only_where(differences, lambda difference, change: (difference.name, change.path) not in other_places)
 
 
 def _places(differences: Sequence[Difference]) -> set[tuple[str, str]]:

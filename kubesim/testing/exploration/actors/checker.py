@@ -3,14 +3,8 @@
 The fault is an act of another client, the *actor*: it deletes a ConfigMap (a *child*) that the controller has made for a Site (its
 *parent*, a custom resource), for example.
 
-Three sorts of run appear here:
-
-- The *fault-free* run is the scenario as it is. A ``Reference`` has its final objects (a ``State``). ``lasting_differences`` compares
-  another state with those, apart from generated values, once that state has had an extra virtual hour to recover.
-- A ``DisturbedRun`` follows the scenario up to ``fault_step``, in which the actor writes. From there on, it repeats the scenario's
-  recorded writes and no longer runs its code. Each sort of fault has a subclass. ``play_all()`` makes the run, closes its cluster, and
-  returns the run.
-- The *control run* is a ``DisturbedRun`` without an actor. It shows what fails merely because the scenario's code is cut off.
+Each sort of fault has a subclass of ``DisturbedRun``. The *control run* is a ``DisturbedRun`` without an actor. It shows what fails merely
+because the scenario's code is cut off.
 
 Every run with an actor has to meet these rules, in this order:
 
@@ -39,7 +33,7 @@ from kubesim.testing.search.errors import set_aside
 from kubesim.testing.search.plan import CHILD_KINDS, CONCURRENT_DELETE, DELETE_PARENT, Injection
 from kubesim.testing.search.report import Finding, ReportData, Violation
 
-# The explanations of two doubts. ``set_aside(failure, reason)`` turns a failure into a doubt.
+# The explanations of two doubts.
 CUT_OFF_REASON = "So another actor's write could not be checked: the scenario fails without it too, if it is cut off at that step."
 UNREPAIRED_REASON = "That may only follow from the child that was deleted or edited, and that the controller does not repair."
 # A key and two texts for what the final report of the search lists as "not checked".
@@ -63,20 +57,14 @@ class ActorChecker:
         """Make the run of a fault, and check it."""
         if fault.kind in CHILD_KINDS:
             return self._try_child(fault)
-        # For a fault at a step, ``after`` is the number of that step. The final ``trace.step`` is the number of all steps.
         if fault.is_at_step and fault.after < self._fault_free.trace.step:
-            # Either the scenario's delete gets another propagation policy, or the controller gets SIGTERM and is started again.
             run_type = ParentDeletion if fault.kind == DELETE_PARENT else GracefulRestart
             return self._check(run_type(self._fault_free, self._reference, fault.after, (fault,)).play_all())
-        # The remaining faults hit a *point*: one request of the run without faults.
         point = self._fault_free.trace.point_of(fault)
         if point is None:  # the user replays a fault whose request this scenario does not send
             return Evidence()
         if fault.kind == CONCURRENT_DELETE:
-            # The actor deletes the object of that request just before it is sent.
             return self._check(run_concurrent_delete(self._fault_free, self._reference, point))
-        # Just before that request, the actor *marks* its object with a label, a finalizer and, on a Node, a taint. ``lost_update`` returns
-        # a finding if the controller has wrongly overwritten one of them.
         run = MarkedRun(self._fault_free, self._reference, fault, point).play_all()
         violation = _violation(run, run.lost_update(), run.final_report)
         return Evidence(violation) if violation else self._check(run)
@@ -110,7 +98,6 @@ class ActorChecker:
         """Apply the four rules. They add their doubts and warnings to the run."""
         if not run.is_reached:  # the actor never came to write
             return Evidence(doubts=[set_aside(run.failure, CUT_OFF_REASON)] if run.failure else [])
-        # These warn of each handler that has raised an error which kopf, the operator framework, ignores and does not retry.
         run.warnings += run.health.dropped_events.values()
         # The user has written the test's assertions for a cluster without the actor, so one that fails is only a warning.
         if run.failure and run.is_failed_assertion_of_test(run.failure):  # it has ended the run, perhaps before a repair
@@ -122,7 +109,6 @@ class ActorChecker:
         unchecked = {UNCHECKED: ASSERTIONS_UNCHECKED}
         if run.has_unchecked_steps:
             unchecked["later-steps"] = STEPS_UNCHECKED
-        # There is no violation. The two flags say that the fault has hit, and that the checks have run to their end.
         return Evidence(None, run.doubts, is_reached=True, is_compared=True, warnings=run.warnings, unchecked=unchecked)
 
     def _check_failure(self, run: DisturbedRun) -> Violation | None:
@@ -131,7 +117,7 @@ class ActorChecker:
         if failure is None:
             return None
         usual = self._control(run.fault_step).failure
-        if usual is not None and usual.oracle == failure.oracle:  # ``oracle`` is the name of the failed check
+        if usual is not None and usual.oracle == failure.oracle:
             run.doubts.append(set_aside(failure, CUT_OFF_REASON))
         elif run.excuses(failure):  # a correct controller may fail in this way after this sort of fault
             run.warn(failure)

@@ -13,7 +13,6 @@ from functools import partial
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
 from kubesim.apiserver.requests import Request
-from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.testing.exploration import oracles, symptoms
@@ -97,9 +96,8 @@ class ChildRun(DisturbedRun):
 
     def _wait_for_child(self) -> None:
         if self._is_early:
-            with self.tolerating_timeout():
-                timeout = Nanoseconds(self._usual_wait_ns + MINUTE)
-                Cluster.run_until(self.cluster, lambda _: _creation_of(self._fault, self.trace) is not None, timeout)
+            timeout = Nanoseconds(self._usual_wait_ns + MINUTE)
+            self.await_condition(lambda _: _creation_of(self._fault, self.trace) is not None, timeout)
         else:
             self._wait()
             self.converge()

@@ -8,10 +8,8 @@ from typing import NamedTuple, Self
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
-from kubesim.cluster.cluster import Cluster
 from kubesim.hosting.failures import failed_assertion
 from kubesim.hosting.threads import in_process
-from kubesim.kernel.durations import Nanoseconds
 from kubesim.testing.convergence import converge
 from kubesim.testing.exploration import oracles, script, symptoms
 from kubesim.testing.exploration.exemptions.table import Mode, compare
@@ -171,7 +169,7 @@ class DisturbedRun(Run):
         """Wait as the scenario does in the current step. Convergence stands for a condition, which may no longer come true."""
         usual = self._fault_free.trace
         if self.trace.step in usual.timed_steps | usual.condition_steps:
-            Cluster.run_for(self.cluster, Nanoseconds(self._usual_wait_ns))
+            self.pass_time(self._usual_wait_ns)
         if self.trace.step not in usual.timed_steps:
             converge(self.cluster)
 

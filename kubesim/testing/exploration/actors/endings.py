@@ -2,8 +2,7 @@
 
 A correct controller may respond in many ways, so most results are warnings. Each class states what it takes for a violation.
 
-Each class extends ``DisturbedRun``, which plays the scenario up to ``fault_step`` and calls ``_disturb`` in place of that step. A finding
-that is stored in ``response`` is a violation. One in ``finding`` is only a warning in these classes.
+A finding that is stored in ``response`` is a violation. One in ``finding`` is only a warning in these classes.
 """
 
 from collections.abc import Hashable, Iterator
@@ -11,7 +10,6 @@ from functools import partial
 
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
-from kubesim.cluster.cluster import Cluster
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration import frameworks, oracles
@@ -146,8 +144,7 @@ class GracefulRestart(_Ending):
             return
         self._note_fault(f"SIGTERM for {program.name}")
         program.terminate()
-        with self.tolerating_timeout():
-            Cluster.run_until(self.cluster, lambda _: not program.is_alive, GRACE_PERIOD)
+        self.await_condition(lambda _: not program.is_alive, GRACE_PERIOD)
         self.converge(partial(self.injector.restart, program.name))
         self._compare()
 
@@ -206,7 +203,7 @@ class ConcurrentDelete(_Ending):
     @property
     def is_comparable(self) -> bool:
         """Whether the object was deleted in a step that usually ends idle, and no check has stopped the controller's work."""
-        # ``oracle`` names the failed check. "failing" is work that keeps failing, and "convergence" a cluster that does not become idle.
+        # "failing" is work that keeps failing, and "convergence" a cluster that does not become idle.
         is_stopped = self.failure is not None and self.failure.oracle not in ("failing", "convergence")
         return self.is_reached and not is_stopped and self.fault_step in self._fault_free.steady_steps
 
@@ -218,11 +215,9 @@ class ConcurrentDelete(_Ending):
 
     def has_written_since(self, differences: list[Difference]) -> bool:
         """Whether the controller has written one of these objects since the deletion, as it does to report that it gives up."""
-        state = self.state()
-        writes = self.trace.writes[self._write_count :]
-        # *Bookkeeping* is a framework's record of its own progress, which tells the user nothing.
-        names = {self._reference.name_of(state, each.obj) for each in writes if not each.is_bookkeeping}
-        return any(each.name in names for each in differences)
+        # Bookkeeping tells the user nothing.
+        writes = [each for each in self.trace.writes[self._write_count :] if not each.is_bookkeeping]
+        return self._reference.is_any_written(differences, writes, self.state())
 
 
 def run_concurrent_delete(fault_free: Run, reference: Reference, point: FaultPoint) -> DisturbedRun:

@@ -4,9 +4,6 @@
 
 It reuses the search for faults. Each plan has one ``Injection`` that only names an edit, and ``EditComparison`` makes the runs for it.
 
-That ``Injection`` reuses the fields of a fault: ``user`` is the sample's name, ``resource`` the edited field, and ``after`` tells several
-edits of one field apart. An ``Edit`` without a field stands for the deletion of the sample.
-
 The histories of ``histories.py`` follow the edits. A correct operator may depend on a history, so they give only warnings, unless the user
 names them in ``edits``.
 """
@@ -60,10 +57,7 @@ UNCHECKED = {
 
 
 class EditChecker(RunChecker):
-    """Implements ``Subject``, which documents the public methods. The run without faults is checked as in any search.
-
-    The base class makes that run. It provides ``reference``, the run's end state, and ``samples``, the objects that the scenario applied.
-    """
+    """Implements ``Subject``, which documents the public methods. The run without faults is checked as in any search."""
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -14,7 +14,8 @@ in a fresh cluster, so that a finding does not depend on the way back.
 """
 
 import re
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -46,7 +47,7 @@ from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.health import EXPANSION_HINT
-from kubesim.testing.search.difference import Difference, shared
+from kubesim.testing.search.difference import shared
 from kubesim.testing.search.plan import DELETION
 from kubesim.testing.search.report import Finding, ReportData
 from kubesim.types import Object
@@ -101,9 +102,7 @@ class EditComparison:
         absent = self._new_cluster(edit.sample, None)
         if before.problem:
             return EditResult(SKIPPED, edit, reason=before.problem)
-        run = self._start(edit.sample, edit.after, awaits_timers)
-        with run.cluster:
-            after = _play(run)
+        with self._played(edit.sample, edit.after, awaits_timers) as (run, after):
             self._note_failures(run, edit, f"for a new {edit.sample.name} {_describe_new_body(edit)}, which the schema allows")
             if after.problem and edit.is_omission and (crash := _find_crash(run, edit, after.problem, before)):
                 return EditResult(COMPARED, edit, run.report_data(), finding=crash)
@@ -140,9 +139,7 @@ class EditComparison:
 
     def _try_in_fresh_cluster(self, edit: Edit, clusters: NewClusters, is_thorough: bool, awaits_timers: bool) -> list[EditResult]:
         """Make the edit in a cluster without earlier edits, so that a finding can be repeated in two steps: create A, edit to B."""
-        run = self._start(edit.sample, edit.before, awaits_timers)
-        with run.cluster:
-            _play(run)
+        with self._played(edit.sample, edit.before, awaits_timers) as (run, _):
             results = _try_edit_and_deletion(run, edit, clusters) if is_thorough else [_try_edit(run, edit, clusters.after, clusters)]
             self._note_failures(run, edit, f"after an edit of {edit.field} of {edit.sample.name}")
         return results
@@ -150,9 +147,8 @@ class EditComparison:
     def _delete(self, edit: Edit) -> EditResult:
         """Create the sample with the old body, delete it, and compare with a cluster that never had it."""
         absent = self._new_cluster(edit.sample, None)
-        run = self._start(edit.sample, edit.before)
-        with run.cluster:
-            problem = _play(run).problem
+        with self._played(edit.sample, edit.before) as (run, before):
+            problem = before.problem
             result = EditResult(SKIPPED, edit, reason=problem) if problem else _try_deletion(run, edit, absent)
             self._note_failures(run, edit, f"{'before' if problem else 'after'} the deletion of {edit.sample.name}")
         return result._replace(absent_problem=absent.problem)
@@ -161,16 +157,21 @@ class EditComparison:
         """Return the end of a run that creates the sample with this body, or not at all if ``body`` is None. The result is cached."""
         key = f"{sample.display_name} {body}"
         if key not in self._new_clusters:
-            run = self._start(sample, body)
-            with run.cluster:
-                self._new_clusters[key] = _play(run)
+            with self._played(sample, body) as (run, cluster):
+                self._new_clusters[key] = cluster
                 self._failures += _failures_before_edit(run, sample, body)
-            self._new_clusters[key].reference.prepare()  # may make a further run, so it must follow the closing of this one
+            cluster.reference.prepare()  # may make a further run, so it must follow the closing of this one
         return self._new_clusters[key]
 
-    def _start(self, sample: Input, body: Object | None, awaits_timers: bool = False) -> Run:
-        """Return a run, not yet played, in which the scenario applies the sample with this body, or leaves it out if ``body`` is None."""
-        return Run(replace(self._setup, substitute=partial(_substitute, sample, body), awaits_timers=awaits_timers))
+    @contextmanager
+    def _played(self, sample: Input, body: Object | None, awaits_timers: bool = False) -> Iterator[tuple[Run, NewCluster]]:
+        """Play a run that creates the sample with this body, or leaves it out if ``body`` is None. Give the open run, and its end."""
+        run = Run(replace(self._setup, substitute=partial(_substitute, sample, body), awaits_timers=awaits_timers))
+        with run.cluster:
+            failure = _failure_in(run, partial(run.play, _limit_retries))
+            reference = Reference(run, variation_count=1)  # it learns the generated values from a single further run, with another seed
+            written = {reference.state.name_of(each.obj) for each in run.trace.controller_writes}
+            yield run, NewCluster(reference, failure.summary.splitlines()[0] if failure else "", written)
 
 
 def _has_wrong_objects(result: EditResult) -> bool:
@@ -187,14 +188,6 @@ def _substitute(sample: Input, body: Object | None, item: Item) -> Item | None:
     if not sample.matches(item):
         return item
     return None if body is None else item.with_object(sample.with_body(body))
-
-
-def _play(run: Run) -> NewCluster:
-    """Play a run in which nothing is edited, and return its end."""
-    failure = _failure_in(run, partial(run.play, _limit_retries))
-    reference = Reference(run, variation_count=1)  # it learns the generated values from a single further run, with another seed
-    written = {reference.state.name_of(each.obj) for each in run.trace.controller_writes}
-    return NewCluster(reference, failure.summary.splitlines()[0] if failure else "", written)
 
 
 def _failures_before_edit(run: Run, sample: Input, body: Object | None) -> list[SideFailure]:
@@ -340,7 +333,7 @@ def _compared(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
         earlier_write_count = len(run.trace.controller_writes)
         failure = _failure_in(run, run.run_extra_hour)
         # Without a late update, a failure has nothing to do with the edit, and a wrong object can only have expired.
-        has_late_update = _has_written(run, reference, wrong, earlier_write_count)
+        has_late_update = reference.is_any_written(wrong, run.trace.controller_writes[earlier_write_count:], run.state())
         if has_late_update and failure and failure.oracle != "convergence":  # periodic work may keep a correct operator busy
             return _failed(run, edit, failure, goal, clusters)
         if has_late_update or may_resync:
@@ -350,13 +343,6 @@ def _compared(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
     report = ReportData([], last_error, {}, 0, last_trouble=run.health.last_trouble())
     swallowed_errors = [*run.health.swallowed_errors(), *run.health.dropped_events.values()]
     return EditResult(COMPARED, edit, report, differences=differences, states=(expected, state), swallowed_errors=swallowed_errors)
-
-
-def _has_written(run: Run, reference: Reference, differences: Sequence[Difference], earlier_write_count: int) -> bool:
-    """Whether the controllers have written an object of the ``differences``, after their first ``earlier_write_count`` writes."""
-    state = reference.with_name_patterns(run.state())
-    written = {state.name_of(each.obj) for each in run.trace.controller_writes[earlier_write_count:]}
-    return any(each.name in written for each in differences)
 
 
 def _try_edit_and_deletion(run: Run, edit: Edit, clusters: NewClusters) -> list[EditResult]:

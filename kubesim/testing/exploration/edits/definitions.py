@@ -1,4 +1,4 @@
-"""Tell which bodies and names the CRD of a *sample*, a custom resource of the user's test, allows.
+"""Tell which bodies and names the CRD of a sample allows.
 
 ``explore --edits`` proposes other bodies and names for a sample. Each is tried as a dry-run create in a scratch cluster, so that patterns
 and CEL rules count too.

@@ -9,6 +9,8 @@ before the final comparison.
 
 import re
 from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -55,32 +57,31 @@ class HistoryComparison:
     @cached_property
     def _usual(self) -> Reference | None:
         """The end of the usual run, or None if that fails."""
-        run = self._usual_run()
-        with run.cluster:
-            try:
-                run.build()
-            except (FailedHistory, SkippedHistory) as failure:
-                self._usual_failure = str(failure).partition("\n")[0]
-                return None
-            if finding := run.health.serious_finding():
-                self._usual_failure = finding.summary
-                return None
-            reference = Reference(run, VARIATION_COUNT)
-        # For an external operator, this makes the runs that show the random values. So it must follow the closing of this run.
-        reference.prepare()
+        try:
+            with self._built() as run:
+                if finding := run.health.serious_finding():
+                    self._usual_failure = finding.summary
+                    return None
+                reference = Reference(run, VARIATION_COUNT)
+        except (FailedHistory, SkippedHistory) as failure:
+            self._usual_failure = str(failure).partition("\n")[0]
+            return None
+        reference.prepare()  # may make a further run, so it must follow the closing of this one
         return reference
 
-    def _usual_run(self) -> HistoryRun:
-        """Return a run, not yet played, that applies all inputs as the scenario does."""
-        return HistoryRun(self._setup, first_varied_step=self._samples.steps)
+    @contextmanager
+    def _built(self, *varied: Input, substitute: Callable[[Item], Item | None] = lambda item: item) -> Iterator[HistoryRun]:
+        """Give an open run that has applied the inputs. ``substitute`` changes the ``varied`` ones, or leaves them out."""
+        first_varied_step = min((each.creation.step for each in varied), default=self._samples.steps)
+        run = HistoryRun(replace(self._setup, substitute=substitute), first_varied_step)
+        with run.cluster:
+            run.build()
+            yield run
 
     def _create_last(self, subject: Input, usual: Reference) -> None:
         """An input that is created after all others must lead to the usual end state."""
         _require_single_write(subject, usual.state)
-        run = HistoryRun(self._setup, first_varied_step=subject.creation.step)
-        run.substitute = lambda item: None if subject.matches(item) else item  # the scenario leaves this input out
-        with run.cluster:
-            run.build()
+        with self._built(subject, substitute=lambda item: None if subject.matches(item) else item) as run:
             run.create(subject)
             state = _settled_state(run, usual)
         _compare(run, state, usual)
@@ -88,9 +89,7 @@ class HistoryComparison:
     def _recreate(self, subject: Input, usual: Reference) -> None:
         """An input that is deleted and created again must lead to the usual end state."""
         _require_single_write(subject, usual.state)
-        run = self._usual_run()
-        with run.cluster:
-            run.build()
+        with self._built() as run:
             others = [each for each in self._samples.applied if each is not subject and run.stored(each)]
             run.delete(subject)
             if not all(map(run.stored, others)):
@@ -113,9 +112,7 @@ class HistoryComparison:
 
     def _run_deletions(self, *first: Input) -> HistoryRun:
         """Delete some inputs, and then the samples."""
-        run = self._usual_run()
-        with run.cluster:
-            run.build()
+        with self._built() as run:
             run.delete(*first)
             run.delete(*self._samples.custom)
             run.await_repair(lambda: _stuck(run))
@@ -172,10 +169,7 @@ class HistoryComparison:
                 return item.with_object(obj | _replaced(body_of(obj), meta.name_of(sample.creation.obj), name))
             return item
 
-        run = HistoryRun(self._setup, first_varied_step=min(each.creation.step for each in (sample, *referrers)))
-        run.substitute = rename
-        with run.cluster:
-            run.build()
+        with self._built(sample, *referrers, substitute=rename) as run:
             run.await_repair(lambda: expected - _child_counts(run.state()))
         return run
 

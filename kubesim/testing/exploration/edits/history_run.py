@@ -1,16 +1,13 @@
-"""A run in which one *input*, an object that the user's scenario applies, has another history. ``histories.py`` lists the histories.
+"""A run in which one input has another history. ``histories.py`` lists the histories.
 
 While an input is missing, a correct operator may retry for ever, and what the scenario waits for may never happen. So the waits of such a
 run end after ``SETTLE_TIME``, and a timeout is no failure.
 
 A caller uses ``build``, then ``create`` or ``delete``, and then ``await_repair``.
-
-The base class ``Run`` plays the scenario, records its requests in ``trace``, and stores the first failed check in ``finding``. Its cluster
-counts each ``run_*`` call as a step. So the waits here call ``Cluster.run_for(self.cluster, ...)``, which does not count. Inside its
-``_recording_failure()``, a failure is stored in ``finding`` too.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from kubesim.cluster.cluster import Cluster, NotConverged
@@ -18,6 +15,7 @@ from kubesim.faults.api import WRITES
 from kubesim.hosting.cluster.progress import NOISY_RESOURCES
 from kubesim.hosting.contract import OperatorError
 from kubesim.hosting.failures import failed_assertion
+from kubesim.kernel.time import MINUTE
 from kubesim.testing.convergence import is_hot_loop
 from kubesim.testing.exploration.edits.crashes import crash_in
 from kubesim.testing.exploration.edits.samples import Input
@@ -27,7 +25,7 @@ from kubesim.testing.search.report import Finding
 from kubesim.types import Object
 
 SETTLE_TIME = "3m"
-REPAIR_WAITS = ("1m", "2m", "4m", "8m", "15m", "30m")  # an hour in all, for retries and periodic synchronisations
+REPAIR_WAITS_MINUTES = (1, 2, 4, 8, 15, 30)  # an hour in all, for retries and periodic synchronisations
 REPAIR_ATTEMPTS_MAX = 1_000  # an operator that has sent this many write requests in vain has had its chance, and is costly to simulate
 
 
@@ -89,7 +87,7 @@ class HistoryRun(Run):
         """Create an input, and let the operator react."""
         if self.stored(each) is not None:
             raise SkippedHistory("a finalizer keeps it, or a controller creates it")
-        self.substitute = lambda item: item  # ``apply`` may have been told to leave this input out
+        self.setup = replace(self.setup, substitute=lambda item: item)  # ``apply`` may have been told to leave this input out
         self._change(partial(self.cluster.apply, each.item.object))
 
     def delete(self, *inputs: Input) -> None:
@@ -109,23 +107,23 @@ class HistoryRun(Run):
     def await_repair(self, is_wrong: Callable[[], object]) -> None:
         """Run for up to an hour, as long as ``is_wrong()``."""
         earlier_attempts = self._write_request_count()
-        for duration in REPAIR_WAITS:
+        for minutes in REPAIR_WAITS_MINUTES:
             if not is_wrong() or self._write_request_count() - earlier_attempts > REPAIR_ATTEMPTS_MAX:
                 return
-            self._advance(partial(self._run_for, duration))
+            self._advance(partial(self._run_for, minutes))
 
     def _write_request_count(self) -> int:
         """Count the controllers' write requests so far, apart from those for Events and Leases."""
         counts = self.trace.counts.items()
         return sum(count for (_, verb, resource), count in counts if verb in WRITES and resource not in NOISY_RESOURCES)
 
-    def _run_for(self, duration: str) -> None:
+    def _run_for(self, minutes: int) -> None:
         with self._recording_failure():
             # An external program may retry on the real clock. That takes real seconds, so it gets only one chance.
-            if duration == REPAIR_WAITS[0]:
+            if minutes == REPAIR_WAITS_MINUTES[0]:
                 for controller in self.controllers:
                     controller.wait_in_real_time()
-            Cluster.run_for(self.cluster, duration)
+            self.pass_time(minutes * MINUTE)
 
     def _advance(self, action: Callable[[], object]) -> None:
         """Call ``action``, which runs the cluster. Turn a failure of the operator into FailedHistory, and any other into

@@ -64,9 +64,9 @@ def without_newly_generated(differences: list[Difference], comparison: Compariso
     confirmed = comparison.new_variations.without_generated(comparison.expected, comparison.found)
     confirmed_paths = {each.name: each.paths for each in confirmed}
 
-    def is_confirmed(difference: Difference, path: str) -> bool:
+    def is_confirmed(difference: Difference, change: FieldChange) -> bool:
         # A confirmed path may have a wildcard for a list entry that still has its generated name in ``differences``.
-        return any(path_matches(pattern, path) for pattern in confirmed_paths.get(difference.name, ()))
+        return any(path_matches(pattern, change.path) for pattern in confirmed_paths.get(difference.name, ()))
 
     return only_where(differences, is_confirmed)
 

@@ -31,7 +31,7 @@ from typing import Any, NamedTuple
 from kubesim.testing.exploration.exemptions import edits, handler_results, kept_defaults, placement, repairs, skipped_steps
 from kubesim.testing.exploration.exemptions.comparison import Comparison, Variations
 from kubesim.testing.exploration.state import State
-from kubesim.testing.search.difference import OBJECT_COUNT, Difference, FieldChange
+from kubesim.testing.search.difference import Difference, FieldChange, only_where
 
 Rule = Callable[[list[Difference], Comparison], list[Difference]]  # returns the differences that it does not exempt
 
@@ -69,17 +69,7 @@ def _whole_objects(is_exempt: Callable[[Difference, Comparison], bool]) -> Rule:
 
 def _single_fields(is_exempt: Callable[[Difference, FieldChange, Comparison], bool]) -> Rule:
     """Return a rule that exempts each field for which ``is_exempt`` holds. A missing or extra object is the field ``OBJECT_COUNT``."""
-
-    def rule(differences: list[Difference], comparison: Comparison) -> list[Difference]:
-        remaining = []
-        for difference in differences:
-            changes = difference.fields or [FieldChange(OBJECT_COUNT, (), ())]
-            reported = [change for change in changes if not is_exempt(difference, change, comparison)]
-            if reported:
-                remaining.append(difference._replace(fields=reported) if difference.fields else difference)
-        return remaining
-
-    return rule
+    return lambda differences, comparison: only_where(differences, lambda each, change: not is_exempt(each, change, comparison))
 
 
 def _paths_like(pattern: str) -> Rule:
