@@ -55,6 +55,24 @@ def test_a_faithful_controller_passes_and_a_search_with_faults_suggests_edits():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("edits", ["deletion", "spec.size"])
+def test_a_failure_with_another_seed_is_named_even_if_no_object_differs(edits):
+    @for_site
+    def constant(client, owner):
+        ensure(client, make("ConfigMap", "settings", owner))
+
+    def scenario(cluster):
+        assert cluster.config.seed == 0
+        story(constant, site(size=1))(cluster)
+
+    try:
+        covered = explore(scenario, edits=edits, ignore="Site")
+    except NoVerdict as error:
+        covered = error.coverage
+    assert "scenario/without-faults" in covered.unchecked
+
+
+@pytest.mark.slow
 def test_a_behavior_adds_no_run():
     scenario = story(faithful, site(image="web:1"))
 

@@ -48,7 +48,11 @@ class Reference:
         For an external program it makes the additional reference runs now, so that two copies of the program never run at once.
         """
         if any(each.is_exclusive for each in self.controllers.values()):
-            self._generated_values  # noqa: B018 (evaluates the cached property)
+            self.make_variations()
+
+    def make_variations(self) -> None:
+        """Make the variations even if no comparison needs them. The verdict shows their failures (``side_runs.py``)."""
+        self._generated_values  # noqa: B018 (evaluates the cached property)
 
     def is_comparable(self, run: Run) -> bool:
         """Return whether a run can be compared with the reference.

@@ -377,6 +377,7 @@ def _find_leftovers(state: State, absent: NewCluster, kept: Container[str]) -> F
     """Find the objects that are stuck terminating, or else those without an owner that the cluster ``absent`` does not have."""
     if stuck := oracles.combined(oracles.find_stuck(state)):
         return stuck
+    absent.reference.make_variations()
     leaked = compare(absent.reference.state, state, Mode.DELETION, absent.reference, kept=kept)
     if absent.problem or not leaked:  # if the operator fails without the sample, that cluster is no standard to compare with
         return None

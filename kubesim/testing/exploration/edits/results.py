@@ -105,6 +105,7 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     all the scenario's samples.
     """
     before, after, _ = clusters
+    before.reference.make_variations()
     # The effects of the edit are how the children differ between the two new clusters.
     sample_name = results[0].edit.sample.display_name
     effects = compare(before.reference.state, after.reference.state, Mode.EFFECT, before.reference, subject=sample_name)
