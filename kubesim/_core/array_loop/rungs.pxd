@@ -3,6 +3,8 @@
 #
 # A node's position in those arrays is its *slot*, and its index in the cluster is its *row*. The slots have no order and no gaps: if a rung
 # has the rows [7, 3, 9, 4], and row 3 leaves, it has [7, 4, 9]. A zeroed struct is an empty rung. The owner must free ``used``.
+#
+# With many kinds of node, most rungs are empty at any time, and most have had a node. So an empty rung passes its memory on.
 from cpython.mem cimport PyMem_RawCalloc, PyMem_RawFree
 from libc.stdint cimport int32_t
 from libc.string cimport memcpy, memset
@@ -12,6 +14,7 @@ from kubesim._core.scheduler.kernels cimport NO_ROOM, Amounts
 cdef enum:
     BOUNDED_RESOURCES = 4  # a rung keeps ``least_used`` for only the first resources, up to this many
     SLOTS_MIN = 16         # the smallest capacity; a multiple of the kernel's GROUP_ROWS
+    SPARES_MAX = 16        # so many empty rungs keep their memory, which saves most calls of the allocator
 
 
 cdef struct Rung:
@@ -23,6 +26,29 @@ cdef struct Rung:
     int32_t capacity
     bint has_lost_node                    # whether a node has left, so that ``least_used`` may be too low
     double least_used[BOUNDED_RESOURCES]  # for each resource, a lower bound of the usage of these nodes
+
+
+cdef struct SpareRungs:  # empty rungs with memory. The owner must free each one's ``used``
+    Rung rungs[SPARES_MAX]
+    Py_ssize_t count
+
+
+cdef inline void release_memory(Rung *rung, SpareRungs *spares) noexcept nogil:
+    """Take the memory from a rung whose last node has left."""
+    if spares.count < SPARES_MAX:
+        spares.rungs[spares.count] = rung[0]
+        spares.count += 1
+    else:
+        PyMem_RawFree(rung.used)
+    rung.used = NULL
+    rung.capacity = 0
+
+
+cdef inline void reuse_memory(Rung *rung, SpareRungs *spares) noexcept nogil:
+    """Give an empty rung the memory of a spare one. If there is none, ``append_node`` will allocate some."""
+    if spares.count:
+        spares.count -= 1
+        rung[0] = spares.rungs[spares.count]
 
 
 cdef inline int32_t append_node(
