@@ -157,17 +157,26 @@ cdef bint ask_nodes(JobFilter self, const int64_t *size, Py_ssize_t partition, b
     """Return whether a job of this size fits in what is free now, or in what stays free once the first reservation has begun."""
     cdef const Partition *nodes = &self.resources.partitions.items[partition]
     cdef UnitRequest request = request_of(size, nodes)
-    cdef Py_ssize_t position = -1
-    cdef const int64_t *free_C
     cdef int64_t total = 0
     self.asked_count += request.count
     self.resources.shortcuts.filtered_by_nodes += 1
-    if not is_unreserved:
-        return self.resources.fits_now(&request)
+    # A search of the queue asks about many similar sizes in a row, so the node that had room for the last one usually has room again.
+    cdef Py_ssize_t position = self.roomy_slot - nodes.first_slot
+    if 0 <= position < nodes.row_count and count_on(self, nodes.rows[position], &request, is_unreserved) >= request.count:
+        return True
+    position = -1
     while total < request.count and (position := self.resources.next_with_room(&request, position + 1)) >= 0:
-        free_C = self.timeline.min_free_until(nodes.rows[position], self.timeline.first_ns + 1)
-        total += self.resources.count_on_node(free_C, &request)
+        total += count_on(self, nodes.rows[position], &request, is_unreserved)
+        self.roomy_slot = nodes.first_slot + position
     return total >= request.count
+
+
+cdef inline int64_t count_on(JobFilter self, Py_ssize_t row, const UnitRequest *request, bint is_unreserved) noexcept:
+    """Return how many of the requested Pods fit on one node, as ``ask_nodes`` counts them."""
+    cdef const int64_t *free_C = &self.resources.free_NC[row, 0]
+    if is_unreserved:
+        free_C = self.timeline.min_free_until(row, self.timeline.first_ns + 1)
+    return self.resources.count_on_node(free_C, request)
 
 
 cdef inline UnitRequest request_of(const int64_t *size, const Partition *nodes) noexcept:

@@ -1,5 +1,5 @@
 # Declarations for node_index.pyx, a tree that finds the node on which room for a Pod has the lowest price.
-# Array suffixes: T subtrees, L levels of all resources, R resources, C columns of a node.
+# Array suffixes: T subtrees, L levels of all dimensions, D dimensions (the resources, then their combination), C columns of a node.
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest
@@ -14,9 +14,11 @@ cdef enum:
 
 cdef class NodeIndex:
     cdef NodeResources resources
-    cdef int64_t *amount_L                      # the levels of each resource in turn, ascending
+    cdef Py_ssize_t dimension_count
+    cdef double exchange_rate                   # how much of the first resource is worth one unit of the second
+    cdef double *amount_L                       # the levels of each dimension in turn, ascending
     cdef Py_ssize_t level_count
-    cdef Py_ssize_t *first_level_R              # where each resource's levels begin, and where the last one's end
+    cdef Py_ssize_t *first_level_D              # where each dimension's levels begin, and where the last one's end
     cdef bint has_slots                         # whether the leaves are slots, and not rows
     cdef Py_ssize_t leaf_count
     cdef Py_ssize_t height                      # of the root; a leaf has 0
@@ -27,12 +29,12 @@ cdef class NodeIndex:
 
     # While a node is read:
     cdef double *leaf_L
-    cdef Py_ssize_t *next_level_R               # the lowest levels that have no price yet
+    cdef Py_ssize_t *next_level_D               # the lowest levels that have no price yet
 
     # During a search:
     cdef const UnitRequest *request
     cdef Py_ssize_t first_leaf, end_leaf        # the range that has its nodes
-    cdef Py_ssize_t *asked_level_R              # the highest levels that do not exceed the request
+    cdef Py_ssize_t *asked_level_D              # the highest levels that do not exceed the request
     cdef double price_max                       # dearer nodes are skipped; ``visit`` lowers it
     cdef double price_min                       # nodes that are at least this cheap are visited in the order of their rows
 

@@ -8,15 +8,19 @@ subtree has the minimum of its children. For example, in a subtree 8 cores cost 
 40 GiB then costs at least 70 there, and a search that has found a node for 60 skips the subtree. The tree has only such lower bounds: the
 subclass judges each node that is left.
 
+In a full cluster, one node of a subtree often has cheap cores, and another cheap memory, so that bound is far too low. The first two
+resources therefore also have levels for their *combination*: the smaller of the two amounts, where all of the largest node's memory is
+worth all its cores. With nodes of 32 cores and 128 GiB, that Pod needs min(9, 40 / 4) = 9. A node with 20 free cores and 4 free GiB
+offers only 1. The resources and their combination are the *dimensions*.
+
 The leaves are the *slots* of ``Partitions``, so the nodes that a job may use are one range of them. If the partitions overlap much,
 that would take too much memory and too many updates, so the leaves are the rows. The nodes must not change.
 
-Array suffixes: T subtrees, L levels of all resources, R resources, C columns of a node.
+Array suffixes: T subtrees, L levels of all dimensions, D dimensions, C columns of a node.
 """
 
 from cpython.mem cimport PyMem_Free
 from libc.math cimport INFINITY, sqrt
-from libc.stdint cimport INT64_MAX
 
 from kubesim._core.batch.memory cimport zeroed
 
@@ -24,7 +28,9 @@ cdef enum:
     CHILD_BITS = 2
     CHILD_COUNT = 4
     SLOTS_PER_ROW_MAX = 2
-    LEVELS_MAX = 33  # for one resource: one in each of 32 ranges of the largest node, and one for all of it
+    RANGES_MIN = 8   # see ``add_levels``
+    RANGES_MAX = 32
+    LEVELS_MAX = 33  # for one dimension: one in each range of the largest node, and one for all of it
 
 
 cdef class NodeIndex:
@@ -37,9 +43,9 @@ cdef class NodeIndex:
 
     def __dealloc__(self):
         PyMem_Free(self.amount_L)
-        PyMem_Free(self.first_level_R)
-        PyMem_Free(self.next_level_R)
-        PyMem_Free(self.asked_level_R)
+        PyMem_Free(self.first_level_D)
+        PyMem_Free(self.next_level_D)
+        PyMem_Free(self.asked_level_D)
         PyMem_Free(self.is_current_T)
         PyMem_Free(self.price_TL)
 
@@ -56,15 +62,17 @@ cdef class NodeIndex:
 
     cdef int search(self, const UnitRequest *request, double price_min, double price_max) except -1:
         """Call ``visit`` for each allowed node on which one requested Pod may cost at most ``price_max``, the promising nodes first."""
-        cdef Py_ssize_t resource, level
+        cdef Py_ssize_t dimension, level
+        cdef double amount
         if self.price_TL == NULL:
             build(self)
         update(self, self.height, 0)
-        for resource in range(self.resources.resource_count):
-            level = self.first_level_R[resource + 1] - 1
-            while self.amount_L[level] > request.amounts[resource]:
+        for dimension in range(self.dimension_count):
+            amount = amount_in(self, request.amounts, dimension)
+            level = self.first_level_D[dimension + 1] - 1
+            while self.amount_L[level] > amount:
                 level -= 1
-            self.asked_level_R[resource] = level
+            self.asked_level_D[dimension] = level
         self.request = request
         self.first_leaf = request.partition.first_slot if self.has_slots else 0
         self.end_leaf = self.first_leaf + request.partition.row_count if self.has_slots else self.leaf_count
@@ -76,17 +84,17 @@ cdef class NodeIndex:
 
     cdef bint offer(self, const int64_t *room_C, double price) noexcept:
         """Record that the node that is being read has this room at this price. Return whether every level has a price now."""
-        cdef Py_ssize_t resource, level, end
-        cdef int64_t room
+        cdef Py_ssize_t dimension, level, end
+        cdef double room
         cdef bint is_complete = True
-        for resource in range(self.resources.resource_count):
-            room = max(room_C[resource], 0)  # an overdrawn resource does not matter to a Pod that requests none of it
-            level = self.next_level_R[resource]
-            end = self.first_level_R[resource + 1]
+        for dimension in range(self.dimension_count):
+            room = max(amount_in(self, room_C, dimension), 0.0)  # an overdrawn resource does not matter to a Pod that requests none of it
+            level = self.next_level_D[dimension]
+            end = self.first_level_D[dimension + 1]
             while level < end and self.amount_L[level] <= room:
                 self.leaf_L[level] = price
                 level += 1
-            self.next_level_R[resource] = level
+            self.next_level_D[dimension] = level
             is_complete &= level == end
         return is_complete
 
@@ -97,6 +105,13 @@ cdef class NodeIndex:
     cdef int visit(self, Py_ssize_t row) except -1:
         """Judge a node for ``request``."""
         raise NotImplementedError
+
+
+cdef inline double amount_in(NodeIndex self, const int64_t *amounts_C, Py_ssize_t dimension) noexcept:
+    """Return how much a request or a node's room is in one dimension. More of a resource never gives less, so the bounds hold."""
+    if dimension < self.resources.resource_count:
+        return amounts_C[dimension]
+    return min(<double> amounts_C[0], amounts_C[1] * self.exchange_rate)
 
 
 cdef inline Py_ssize_t row_at(NodeIndex self, Py_ssize_t leaf) noexcept:
@@ -112,14 +127,18 @@ cdef inline double *prices_of(NodeIndex self, Py_ssize_t height, Py_ssize_t numb
 
 cdef int build(NodeIndex self) except -1:
     """Choose the levels, and allocate a tree in which no subtree is current."""
-    cdef Py_ssize_t resource, resource_count = self.resources.resource_count
-    self.amount_L = <int64_t *> zeroed(resource_count * LEVELS_MAX * sizeof(int64_t))
-    self.first_level_R = <Py_ssize_t *> zeroed((resource_count + 1) * sizeof(Py_ssize_t))
-    self.next_level_R = <Py_ssize_t *> zeroed(resource_count * sizeof(Py_ssize_t))
-    self.asked_level_R = <Py_ssize_t *> zeroed(resource_count * sizeof(Py_ssize_t))
-    for resource in range(resource_count):
-        add_levels(self, resource)
-        self.first_level_R[resource + 1] = self.level_count
+    cdef Py_ssize_t dimension
+    self.dimension_count = self.resources.resource_count
+    if self.resources.resource_count > 2:  # the last resource is the number of Pods
+        self.exchange_rate = largest_size(self, 0) / largest_size(self, 1)
+        self.dimension_count += 1
+    self.amount_L = <double *> zeroed(self.dimension_count * LEVELS_MAX * sizeof(double))
+    self.first_level_D = <Py_ssize_t *> zeroed((self.dimension_count + 1) * sizeof(Py_ssize_t))
+    self.next_level_D = <Py_ssize_t *> zeroed(self.dimension_count * sizeof(Py_ssize_t))
+    self.asked_level_D = <Py_ssize_t *> zeroed(self.dimension_count * sizeof(Py_ssize_t))
+    for dimension in range(self.dimension_count):
+        add_levels(self, dimension)
+        self.first_level_D[dimension + 1] = self.level_count
 
     cdef Py_ssize_t count = self.leaf_count  # the subtrees of the present height
     while count > 1:
@@ -132,26 +151,38 @@ cdef int build(NodeIndex self) except -1:
     return 0
 
 
-cdef void add_levels(NodeIndex self, Py_ssize_t resource) noexcept:
+cdef double largest_size(NodeIndex self, Py_ssize_t dimension) noexcept:
+    """Return the most that any node has in a dimension, but at least 1."""
+    cdef Py_ssize_t row
+    cdef double size_max = 1
+    for row in range(self.resources.row_count):
+        size_max = max(size_max, amount_in(self, &self.resources.size_NC[row, 0], dimension))
+    return size_max
+
+
+cdef void add_levels(NodeIndex self, Py_ssize_t dimension) noexcept:
     """Divide the largest node into ranges, and make a level of the smallest request in each. Few requests thus get exact bounds.
 
     The ranges of small amounts are narrower, since most nodes of a full cluster have a little room. If a request of 1.9 cores had the
-    level 0.3, a search would visit all of those. On a node of 32 cores, ranges begin at 1.5, 2 and 2.5 cores, and at 28 and 30.
+    level 0.3, a search would visit all of those. With 32 ranges of 32 cores, some begin at 1.5, 2 and 2.5 cores, and at 28 and 30.
+
+    Each level makes it dearer to read a changed node, and saves visits only among many nodes. So 400 nodes get 8 ranges, and 4,000 get 25.
     """
     cdef NodeResources resources = self.resources
-    cdef Py_ssize_t row, pod, level
-    cdef int64_t amount, size_max = 1
-    cdef int64_t smallest[LEVELS_MAX]
-    for row in range(resources.row_count):
-        size_max = max(size_max, resources.size_NC[row, resource])
+    cdef Py_ssize_t pod, level
+    cdef double amount
+    cdef double size_max = largest_size(self, dimension)
+    cdef Py_ssize_t range_count = <Py_ssize_t> (0.4 * sqrt(resources.row_count))
+    cdef double smallest[LEVELS_MAX]
+    range_count = min(max(range_count, <Py_ssize_t> RANGES_MIN), <Py_ssize_t> RANGES_MAX)
     for level in range(LEVELS_MAX):
-        smallest[level] = INT64_MAX
+        smallest[level] = INFINITY
     for pod in range(resources.request_PR.shape[0]):
-        amount = resources.request_PR[pod, resource]
-        level = <Py_ssize_t> (sqrt(<double> min(amount, size_max) / size_max) * (LEVELS_MAX - 1))
+        amount = amount_in(self, &resources.request_PR[pod, 0], dimension)
+        level = <Py_ssize_t> (sqrt(min(amount, size_max) / size_max) * range_count)
         smallest[level] = min(smallest[level], amount)
     for level in range(LEVELS_MAX):
-        if smallest[level] != INT64_MAX:
+        if smallest[level] != INFINITY:
             self.amount_L[self.level_count] = smallest[level]
             self.level_count += 1
 
@@ -173,7 +204,7 @@ cdef inline int update(NodeIndex self, Py_ssize_t height, Py_ssize_t number) exc
 
 
 cdef int compute_prices(NodeIndex self, Py_ssize_t height, Py_ssize_t number) except -1:
-    cdef Py_ssize_t child, level, resource, count = self.level_count
+    cdef Py_ssize_t child, level, dimension, count = self.level_count
     cdef double *price_L = prices_of(self, height, number)
     cdef bint is_padding = number << height * CHILD_BITS >= self.leaf_count
     self.work += 1
@@ -186,8 +217,8 @@ cdef int compute_prices(NodeIndex self, Py_ssize_t height, Py_ssize_t number) ex
         price_L[level] = INFINITY
     if not is_padding:
         self.leaf_L = price_L
-        for resource in range(self.resources.resource_count):
-            self.next_level_R[resource] = self.first_level_R[resource]
+        for dimension in range(self.dimension_count):
+            self.next_level_D[dimension] = self.first_level_D[dimension]
         self.read_node(row_at(self, number))
     return 0
 
@@ -206,13 +237,13 @@ cdef inline void set_minimum(double *price_L, const double *children, Py_ssize_t
 
 cdef inline double lower_bound(NodeIndex self, Py_ssize_t height, Py_ssize_t number) noexcept:
     """Return the least that the request can cost in a subtree, but at least ``price_min``."""
-    cdef Py_ssize_t resource, shift = height * CHILD_BITS
+    cdef Py_ssize_t dimension, shift = height * CHILD_BITS
     if (number + 1) << shift <= self.first_leaf or number << shift >= self.end_leaf:
         return INFINITY
     cdef const double *price_L = prices_of(self, height, number)
     cdef double price = self.price_min
-    for resource in range(self.resources.resource_count):
-        price = max(price, price_L[self.asked_level_R[resource]])
+    for dimension in range(self.dimension_count):
+        price = max(price, price_L[self.asked_level_D[dimension]])
     return price
 
 

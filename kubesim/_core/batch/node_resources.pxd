@@ -24,8 +24,8 @@ cdef struct UnitRequest:  # what a unit requests, treating all its Pods as ident
 
 
 cdef struct SlotGroup:  # many consecutive slots, which a search for room can skip together
-    Front front               # of what is free on their nodes; valid only if ``failure_count`` is FAILURES_PER_FRONT
-    Py_ssize_t failure_count  # the searches that have found no room here since one of the nodes changed, up to that number
+    Front front               # at least what is free on their nodes; valid only if ``failure_count`` has reached ``failures_per_front``
+    Py_ssize_t failure_count  # the searches that have found no room here since one of the nodes gained some
 
 
 cdef struct ShortcutCounts:  # how often each shortcut was taken, so that a test can tell that it has reached them

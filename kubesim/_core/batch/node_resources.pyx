@@ -23,8 +23,7 @@ from kubesim._core.batch.partitions cimport note_change
 import numpy as np
 
 cdef enum:
-    BLOCK_BITS = 4          # a block has 16 slots
-    FAILURES_PER_FRONT = 4  # the front of a group costs about as much as this many searches of it
+    BLOCK_BITS = 4  # a block has 16 slots
 
 cdef int64_t UNKNOWN = INT64_MAX  # as the most that is free in a block, it rules out no request
 
@@ -95,7 +94,7 @@ cdef class NodeResources:
         allocate_groups(self, group_bits)
         self.is_indexed = True
         for row in range(self.row_count):
-            forget_bounds(self, row)
+            forget_bounds(self, row, is_gain=True)
 
     cdef bint is_closed(self, Py_ssize_t row) noexcept:
         """Return whether a node takes no new Pod, as when it is cordoned or gone. Such a node has no capacity, but may still have Pods."""
@@ -270,14 +269,14 @@ cdef class NodeResources:
         self.placed[self.placed_count] = pod
         self.placed_count += 1
         note_change(self.partitions, row, is_gain=False)
-        forget_bounds(self, row)
+        forget_bounds(self, row, is_gain=False)
         add_scaled(&self.free_NC[row, 0], self.usage_of(pod), -1, self.width)
         return 0
 
     cdef int remove_pod(self, Py_ssize_t pod) except -1:
         add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), 1, self.width)
         note_change(self.partitions, self.row_P[pod], is_gain=True)
-        forget_bounds(self, self.row_P[pod])
+        forget_bounds(self, self.row_P[pod], is_gain=True)
         if self.known_misfit >= 0 and has_room_for(self, self.known_misfit, self.row_P[pod]):
             self.known_misfit = -1
         self.placed_count -= 1
@@ -307,7 +306,7 @@ cdef inline Py_ssize_t search_groups(NodeResources self, const int64_t *amounts_
         number = start >> self.group_bits
         group = &self.groups[number]
         group_end = min((number + 1) << self.group_bits, self.partitions.slot_count)
-        if group.failure_count == FAILURES_PER_FRONT and not is_within_sorted(&group.front, amounts_R):
+        if group.failure_count >= failures_per_front(self) and not is_within_sorted(&group.front, amounts_R):
             self.shortcuts.skipped_groups += 1
         elif (slot := search_blocks(self, amounts_R, start, min(group_end, end))) >= 0:
             return slot
@@ -350,12 +349,19 @@ cdef int allocate_groups(NodeResources self, int group_bits) except -1:
     return 0
 
 
+cdef inline Py_ssize_t failures_per_front(NodeResources self) noexcept:
+    """Return how many searches of a group must fail before it gets a front: half as many as it has slots.
+
+    A front is far dearer than a search by the blocks, and the next exit on one of its nodes discards it. On a few hundred nodes, that exit
+    comes soon.
+    """
+    return (1 << self.group_bits) // 2
+
+
 cdef void note_failure(NodeResources self, SlotGroup *group, Py_ssize_t start, Py_ssize_t end) noexcept:
-    """Count a search that has found no room in a group, and compute the group's front once enough have."""
-    if group.failure_count == FAILURES_PER_FRONT:  # the front has merged points, and was too loose
-        return
+    """Count a search that has found no room in a group, and compute the group's front anew each time that enough more have."""
     group.failure_count += 1
-    if group.failure_count < FAILURES_PER_FRONT:
+    if group.failure_count % failures_per_front(self):
         return
     cdef Py_ssize_t row, resource, last = self.resource_count - 1
     cdef int64_t *point = self.group_points
@@ -397,13 +403,14 @@ cdef inline int64_t *most_free_in(NodeResources self, Py_ssize_t block) noexcept
     return self.most_free_BR + block * self.resource_count
 
 
-cdef inline void forget_bounds(NodeResources self, Py_ssize_t row) noexcept:
+cdef inline void forget_bounds(NodeResources self, Py_ssize_t row, bint is_gain) noexcept:
     cdef Py_ssize_t position, slot, resource
     cdef int64_t *most_R
     if self.is_indexed:
         for position in range(self.partitions.start_N[row], self.partitions.start_N[row + 1]):
             slot = self.partitions.slots_by_row[position]
-            self.groups[slot >> self.group_bits].failure_count = 0
+            if is_gain:  # otherwise the front is still an upper bound
+                self.groups[slot >> self.group_bits].failure_count = 0
             most_R = most_free_in(self, slot >> BLOCK_BITS)
             for resource in range(self.resource_count):
                 most_R[resource] = UNKNOWN

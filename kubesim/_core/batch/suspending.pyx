@@ -113,7 +113,7 @@ cdef class SuspendingStrategy(Strategy):
             if not self.plan.starts:
                 return Action(FINISH, self.plan.first_blocked)
             unit, rows = self.plan.starts.pop()
-            if self.jobs.state_P[unit] == WAITING and self.fit.fits_now(unit):
+            if self.jobs.state_P[unit] == WAITING and self.fits_now(unit, rows[0]):
                 self.has_started = True
                 return self.start(unit, rows)
             # The unit cannot start as planned, so plan again. If nothing has started since the plan was made, the new plan would be
@@ -124,6 +124,15 @@ cdef class SuspendingStrategy(Strategy):
             if self.sparse is not None:  # the jobs that have started must leave the order, and the victims join it
                 self.resources.shortcuts.repeated_plans += 1
                 self.order.begin(self.sparse.index.now_ns)
+
+    cdef bint fits_now(self, Py_ssize_t unit, Py_ssize_t planned_row) except -1:
+        """Return whether the scheduler can place a unit now. The node that was planned for its first Pod usually shows that it can."""
+        cdef UnitRequest request
+        if self.sparse is not None:  # so no unit needs a trial
+            request = self.resources.minimum_request(unit)
+            if self.resources.count_on_node(&self.resources.free_NC[planned_row, 0], &request) == request.count:
+                return True
+        return self.fit.fits_now(unit)
 
     cdef int drop_sparse_plan(self) except -1:
         """Let ``plan`` make all later decisions itself."""
