@@ -259,7 +259,7 @@ class Run:
         """Run the cluster for some time, without counting as a step."""
         Cluster.run_for(self.cluster, Nanoseconds(duration_ns))
 
-    def await_condition(self, condition: Callable[[Cluster], object], timeout: Duration) -> None:
+    def await_condition(self, condition: Callable[[Cluster], bool], timeout: Duration) -> None:
         """Wait for a condition that need not come true, without counting as a step. A hot loop ends the wait, and becomes a warning."""
         try:
             Cluster.run_until(self.cluster, condition, timeout)
