@@ -7,7 +7,7 @@ from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from selenium.common.exceptions import StaleElementReferenceException
+from selenium.common.exceptions import ElementClickInterceptedException, StaleElementReferenceException
 from selenium.webdriver import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
@@ -32,7 +32,9 @@ def served():
 
 
 def until(browser, condition):
-    return WebDriverWait(browser, 90, 0.1, [StaleElementReferenceException]).until(lambda _: condition())
+    # Between two calls, a refresh of the page may replace an element, or move it under the header. No click has been delivered then.
+    after_refresh = [StaleElementReferenceException, ElementClickInterceptedException]
+    return WebDriverWait(browser, 90, 0.1, after_refresh).until(lambda _: condition())
 
 
 def texts(browser, selector):
