@@ -254,7 +254,10 @@ class HAControlPlane:
         return self._client_addresses[name]
 
     def _shared_link(self, user: str) -> NetworkLink:
-        return next((each for each in self.links if each.host == user and not each.is_closed), None) or self.link(user)
+        for link in self.links:
+            if link.host == user and not link.is_closed:
+                return link
+        return self.link(user)
 
     def request_route(self) -> str:
         """Return the network hops of the request being handled, as ``Cluster.follow`` displays them."""

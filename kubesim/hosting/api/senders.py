@@ -36,4 +36,6 @@ def awaits_sender(thread: ProcessThread, client_ports: Collection[int], api_port
 def _awaited_pids(thread: ProcessThread) -> list[int]:
     """Return the subprocesses that a thread is known to wait for, with their descendants."""
     wait = thread.real_wait
-    return [pid for child in (wait and wait.pids) or () for pid in procfs.descendants(child)]
+    if wait is None or wait.pids is None:
+        return []
+    return [pid for child in wait.pids for pid in procfs.descendants(child)]

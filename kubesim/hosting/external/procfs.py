@@ -63,7 +63,7 @@ class ProcessTree:
     def _all_known_sleep(self) -> bool:
         for task, descriptor in self._stat_files.items():
             try:
-                state = os.pread(descriptor, 128, 0).rpartition(b") ")[2][:1]  # the letter after "pid (name) "
+                state = _state_in(os.pread(descriptor, 128, 0))
             except OSError:  # it has ended
                 os.close(self._stat_files.pop(task))
                 self._last_pid = b""
@@ -168,8 +168,12 @@ def _group_of(pid: str) -> int | None:
 
 
 def _is_live(task: str) -> bool:
-    state = _read(f"{task}/stat").rpartition(b") ")[2][:1]
-    return state not in (b"", b"Z", b"X")  # gone, a zombie, or dead
+    return _state_in(_read(f"{task}/stat")) not in (b"", b"Z", b"X")  # gone, a zombie, or dead
+
+
+def _state_in(stat: bytes) -> bytes:
+    """Return a thread's state from its ``stat`` file: the letter after "pid (name) "."""
+    return stat.rpartition(b") ")[2][:1]
 
 
 def port_owners(ports: Collection[int], pids: list[int], peer_port: int = 0) -> dict[int, int]:

@@ -140,7 +140,8 @@ class Runtime:
             return False
         for each in self.threads:
             is_sleeping = each.deadline_ns is not None and each.loop is None
-            if each is not besides and (_awaits_response(each) or _has_free_lock(each) or (is_held_up and is_sleeping)):
+            awaits_next_attempt = is_held_up and is_sleeping
+            if each is not besides and (_awaits_response(each) or _has_free_lock(each) or awaits_next_attempt):
                 return True
         return False
 
@@ -234,9 +235,11 @@ class Runtime:
     def _run_until_blocked(self) -> None:
         if self._parked and not self.is_held_up():
             # A subprocess needs no other thread. So it is awaited first, and its thread then gets its turn in the usual order.
-            self._parked = [each for each in self._parked if each.is_running and not (each.real_wait and each.real_wait.pids)]
+            self._parked = [each for each in self._parked if each.is_running and not _awaits_subprocess(each)]
         # First wait for threads that are still running from an earlier round. A detached thread waits in real time, and is not waited for.
-        for thread in [each for each in self.threads if each.is_running and not each.is_detached and each not in self._parked]:
+        still_running = [each for each in self.threads if each.is_running and not each.is_detached]
+        awaited = [each for each in still_running if each not in self._parked]
+        for thread in awaited:
             self._wait_for_yield(thread)
         self._run_threads_and_servers()
         while self._parked and self._wait_for_parked_thread():
@@ -443,6 +446,11 @@ def _awaits_response(thread: ProcessThread) -> bool:
     if thread.is_running:
         return thread.is_left_behind and not thread.is_detached and thread.real_wait is not FOR_SIGNAL
     return thread.needs_server
+
+
+def _awaits_subprocess(thread: ProcessThread) -> bool:
+    wait = thread.real_wait
+    return wait is not None and bool(wait.pids)
 
 
 def _awaits_lock_of(waiter: ProcessThread, holder: ProcessThread) -> bool:
