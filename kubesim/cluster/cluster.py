@@ -115,8 +115,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         zones: Spread the nodes that have no zone label over ``zone-1`` to ``zone-N``.
         start_time: When the clock starts; UTC unless it has an offset. Default: ``"2026-01-01T00:00:00Z"``.
         start_ns: The same in nanoseconds since 1970.
-        watch_latency: The delay from a write to its watch events, at most a minute. Default: 1 ms. With several control planes, it sets
-            the latency of the whole network, etcd's included, and so must stay far below etcd's election timeout.
+        watch_latency: The delay from a write to its watch events, at most a minute. Default: 1 ms. With several control planes, this
+            option also sets the latency of the whole network, etcd's included. Use a small value there, such as 20 ms.
         scheduler_config: A KubeSchedulerConfiguration as a dict or a file, or a ``SchedulerConfig``.
         scheduler_plugins: Custom plugin classes. Without ``scheduler_config`` they join the default profile; with it, only those that
             it enables run, and the others are named in ``warnings``.
