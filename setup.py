@@ -168,6 +168,7 @@ class Build(build_ext):
     """``build_ext`` that fits the flags to the compiler, and reports how many modules are done."""
 
     numbers = count(1)
+    has_failed = False
 
     def build_extensions(self) -> None:
         """Build the largest modules first, so that no core is left with a long one at the end."""
@@ -179,9 +180,19 @@ class Build(build_ext):
         # setuptools passes CFLAGS to the linker too.
         self.compiler.linker_so = [argument for argument in self.compiler.linker_so if argument not in FLOAT_MODE_FLAGS]
         self.extensions.sort(key=lambda extension: os.path.getsize(extension.sources[0]), reverse=True)
-        # ``map`` drops the waiting modules after Ctrl-C or an error. The pool of setuptools would first build them all.
+        # ``map`` drops the waiting modules after Ctrl-C. The pool of setuptools would first build them all.
         with ThreadPoolExecutor(self.parallel or 1) as pool:
-            list(pool.map(self.build_extension, self.extensions))
+            list(pool.map(self.build_unless_failed, self.extensions))
+
+    def build_unless_failed(self, extension: Extension) -> None:
+        """Build one module, unless another has failed. A worker takes its next module before the main thread learns of a failure."""
+        if self.has_failed:
+            return
+        try:
+            self.build_extension(extension)
+        except Exception:
+            self.has_failed = True
+            raise
 
     def add_cheaper_flags(self) -> None:
         """Give each module the flags that shorten its build."""

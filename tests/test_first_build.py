@@ -12,12 +12,12 @@ import pytest
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[1]
-# It writes the first line of the output, and then ends as the variable MISHAP says, if the output's name matches VICTIM.
+# It writes the first line of the output. If the output's name matches VICTIM, it then sends the build the signal MISHAP, and fails.
 FAKE_COMPILER = """#!/bin/sh
 while [ "$1" != -o ]; do shift; done
 echo "$2" >> outputs
 echo begun > "$2"
-case $2 in $VICTIM) kill -$MISHAP $PPID; sleep 1; exit 1;; esac
+case $2 in $VICTIM) kill -$MISHAP $PPID; exit 1;; esac
 echo whole > "$2"
 """
 
@@ -73,6 +73,12 @@ def test_an_interrupted_build_is_resumed_without_its_half_written_files(project)
 
     build(project, MISHAP="KILL", VICTIM="*/_cython.o", CFLAGS="-O0")
     assert build(project, CFLAGS="-O0") == ["_cython", "one"]
+
+
+def test_no_module_is_begun_after_one_has_failed(project):
+    no_signal = "0"
+    assert build(project, MISHAP=no_signal, VICTIM="*/_cython.o") == []
+    assert "one.o" not in (project / "outputs").read_text()
 
 
 def test_a_missing_compiler_is_named_before_the_translation(project):
