@@ -83,9 +83,13 @@ def hypothesis_caches(monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Conf
 
 @pytest.fixture(autouse=True)
 def same_examples_in_any_order(request: pytest.FixtureRequest) -> Iterator[None]:
-    """hypothesis also draws the constants of imported modules, so a core property's examples would depend on the tests before it."""
+    """hypothesis also draws the constants of imported modules, so a property's examples would depend on the tests before it.
+
+    With new seeds, the properties outside ``SEEDED_PROPERTIES`` keep those constants, which reach more.
+    """
     providers = sys.modules.get("hypothesis.internal.conjecture.providers")
-    if not request.node.nodeid.startswith(SEEDED_PROPERTIES) or not hasattr(providers, "_get_local_constants"):
+    must_repeat = settings().derandomize or request.node.nodeid.startswith(SEEDED_PROPERTIES)
+    if not must_repeat or not hasattr(providers, "_get_local_constants"):
         yield
         return
     providers.CONSTANTS_CACHE.cache.clear()
