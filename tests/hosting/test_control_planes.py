@@ -240,6 +240,17 @@ def test_a_watch_of_the_leaders_lease_sees_each_renewal_of_an_idle_cluster(clust
     assert cluster.spawn(renewals).join("2m") == 30
 
 
+def test_the_leaders_lease_of_an_idle_cluster_can_be_read_and_written_back(cluster):
+    def write_back():
+        leases = kubernetes.client.CoordinationV1Api()
+        lease = leases.read_namespaced_lease("kube-scheduler", "kube-system")
+        lease.metadata.labels = {"seen": "yes"}
+        return leases.replace_namespaced_lease("kube-scheduler", "kube-system", lease).metadata.labels
+
+    cluster.run_for("10m")
+    assert cluster.spawn(write_back).join("1m") == {"seen": "yes"}
+
+
 def test_statuses_and_resources_that_the_front_server_makes_are_those_of_one_control_plane():
     def program():
         from kubernetes.stream import stream

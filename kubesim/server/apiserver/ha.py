@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from kubesim.apiserver.driver import Done, Hops
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.outbound import OutboundClient
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request, Suspended
@@ -26,6 +27,7 @@ from kubesim.server.apiserver.clock import Clock
 from kubesim.server.apiserver.flags import Flags
 from kubesim.server.apiserver.health import ETCD_CHECKS
 from kubesim.server.apiserver.storage.remote import ReplicaServer
+from kubesim.types import Object
 
 CLIENT = "kubesim-serve"  # the HTTP server's address on the simulated network
 
@@ -70,6 +72,7 @@ class FrontServer(ReplicaServer):
         shared_client = self.outbound_client
         super().__init__(plane.kernel, replica, name=link.host, bootstrap=False, **options)
         self.outbound_client = shared_client  # the base class has made a new one
+        self.peek = self._peek_renewed
         self._poll()
         self.custom_resources.start()
 
@@ -85,6 +88,13 @@ class FrontServer(ReplicaServer):
     def catch_up(self) -> None:
         """Take the changes that etcd has committed since the last call."""
         raise NotImplementedError
+
+    def _peek_renewed(self, resource: str, namespace: str, name: str) -> Object | None:
+        """Return an object of the replica, or None. A Lease has the renewals that an idle control plane skips, as in a client's read."""
+        found = self.storage.peek(resource, namespace, name)
+        if found is None or resource not in LAZILY_RENEWED:
+            return found
+        return self._plane.apiserver.with_skipped_lease_renewals(found)
 
     def failing_checks(self) -> dict[str, str]:
         """Return the health checks that an outage of the whole control plane fails now, each with its reason."""
