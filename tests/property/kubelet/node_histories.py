@@ -123,7 +123,8 @@ class NodeHistory:
     # -- disturbances
 
     def inject(self, kind, duration):
-        self.cluster.inject(kind, node="a", duration=duration)
+        parameters = {"fill": 100} if kind == "memory-pressure" else {}  # the default leaves more than the eviction threshold
+        self.cluster.inject(kind, node="a", duration=duration, **parameters)
 
     def refuse(self, write):
         refuse(self.cluster, write, refuses_kubelets=True)
