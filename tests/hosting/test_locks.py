@@ -10,18 +10,20 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from multiprocessing.pool import ThreadPool
 from time import monotonic, sleep
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
 from kubesim import Cluster
 from kubesim._core.kernel import lock_hooks
-from kubesim.hosting.threads import ProcessError, Processes
+from kubesim.hosting.threads import ProcessError, Processes, runtime
+from kubesim.hosting.threads.clock import real_seconds
 from kubesim.hosting.threads.current import outside_process
-from kubesim.hosting.threads.patches import locks, patched
+from kubesim.hosting.threads.patches import holds, locks, patched
 from kubesim.hosting.threads.thread import FOR_HOLDER
 from kubesim.kernel import SECOND, Kernel
 from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when
@@ -34,7 +36,7 @@ def processes():
     processes = Processes(Kernel(seed=1))
     yield processes
     processes.close()
-    assert not locks._wakers
+    assert not holds.release_callbacks
 
 
 def run_for(processes, seconds):
@@ -61,6 +63,53 @@ def in_real_thread(function, *arguments):
         yield
     finally:
         thread.join()
+
+
+@contextmanager
+def held_by_real_thread(lock):
+    def hold_until_told():
+        with lock:
+            is_taken.set()
+            is_told.wait()
+
+    is_taken, is_told = threading.Event(), threading.Event()
+    with in_real_thread(hold_until_told):
+        is_taken.wait()
+        try:
+            yield
+        finally:
+            is_told.set()
+
+
+@pytest.fixture
+def real_waits(monkeypatch):
+    """Let a process's real wait for a taken lock pass at once. ``seconds`` is the sum of those waits."""
+
+    def acquire(lock, seconds):
+        is_acquired = acquire_in_real_time(lock, 0)
+        if not is_acquired:
+            waits.seconds += seconds
+        return is_acquired
+
+    waits = SimpleNamespace(seconds=0)
+    acquire_in_real_time = lock_hooks.acquire_in_real_time
+    monkeypatch.setattr(lock_hooks, "acquire_in_real_time", acquire)
+    monkeypatch.setattr(locks, "WAIT_SLICE_SECONDS", TIMEOUT_SECONDS)
+    monkeypatch.setattr(locks, "real_seconds", lambda: waits.seconds)
+    monkeypatch.setattr(runtime, "real_seconds", lambda: real_seconds() + waits.seconds)
+    return waits
+
+
+def made_by_process(processes, kind):
+    processes.spawn(sleep, 10**6)  # keeps the hooks installed
+    return processes.spawn(getattr(threading, kind)).join()
+
+
+def try_and_sleep(lock):
+    while not lock.acquire(timeout=50):
+        sleep(10)
+    lock.release()
+    return monotonic()
 
 
 @each_lock_type
@@ -234,9 +283,9 @@ def test_a_thread_of_the_process_may_release_its_lock_beside_a_thread_on_the_rea
 
 def test_a_new_lock_is_free_at_the_address_of_one_that_was_dropped_while_held(processes):
     def drop_held_locks():
-        held = [threading.RLock() for _ in range(100)]
-        addresses.update(id(each) for each in held if each.acquire())
-        held.clear()
+        made = [threading.RLock() for _ in range(200)]
+        addresses.update(id(each) for each in made[::2] if each.acquire())
+        del made[::2]  # the others keep that memory for objects of their size
         sleep(10)
 
     addresses = set()
@@ -244,6 +293,8 @@ def test_a_new_lock_is_free_at_the_address_of_one_that_was_dropped_while_held(pr
     run_for(processes, 1)
     new_locks = [threading.RLock() for _ in range(1000)]
     if "libasan" not in os.environ.get("LD_PRELOAD", ""):  # AddressSanitizer holds freed memory back
+        if addresses.isdisjoint(map(id, new_locks)):  # a garbage collection has freed other places since, which are used first
+            new_locks += [threading.RLock() for _ in range(10**6)]
         assert not addresses.isdisjoint(map(id, new_locks))
     assert all(each.acquire() for each in new_locks)
 
@@ -272,34 +323,30 @@ def test_a_thread_on_the_real_clock_may_release_a_lock_whose_holder_ends_during_
     def send():
         is_acquired = lock.acquire(timeout=20)
         sleep(1)
-        is_sent.set()
         return is_acquired, monotonic()
 
-    lock, is_sent = threading.Lock(), threading.Event()
+    def release_for_waiter():
+        while waiter.real_wait is not FOR_HOLDER and not waiter.is_finished:
+            sleep(0.001)
+        lock.release()
+
+    lock = threading.Lock()
     first, second = processes.spawn(send), processes.spawn(send)
-    with in_real_thread(lambda: (is_sent.wait(), sleep(0.02), lock.release())):
+    [waiter] = second.runtime.threads
+    with in_real_thread(release_for_waiter):
         assert [first.join(), second.join()] == [(True, 1), (True, 2)]
 
 
 @pytest.mark.slow
 @each_lock_type
 def test_the_clock_goes_on_after_the_timeout_if_a_holder_on_the_real_clock_waits_for_it(new_lock, monkeypatch):
-    def hold_until_told():
-        with lock:
-            is_taken.set()
-            is_told.wait()
-
-    lock, is_taken, is_told = new_lock(), threading.Event(), threading.Event()
+    lock = new_lock()
     with Cluster(nodes=1) as cluster:
         start = cluster.spawn(monotonic).join()
         waiter = cluster.spawn(hold, lock, 0, timeout=TIMEOUT_SECONDS)
         time_out_at_wait_for_holder(monkeypatch, waiter)
-        with in_real_thread(hold_until_told):
-            is_taken.wait()
-            try:
-                cluster.run_for("9s")
-            finally:
-                is_told.set()
+        with held_by_real_thread(lock):
+            cluster.run_for("9s")
         assert waiter.join() - start == 9
         assert "for a lock that a thread on the real clock held" in waiter.caveats()["slow-call"]
 
@@ -341,6 +388,52 @@ def test_a_holder_on_the_real_clock_costs_one_timeout_for_all_attempts_and_waite
         assert processes.spawn(hold, lock, 0).join() == 90
 
 
+@pytest.mark.parametrize("kind", ["Lock", "RLock"])
+def test_timed_attempts_at_a_lock_of_a_process_add_up_to_one_timeout_for_each_hold(processes, real_waits, kind):
+    lock = made_by_process(processes, kind)
+    for hold_count in (1, 2):
+        with held_by_real_thread(lock):
+            poller = processes.spawn(try_and_sleep, lock, timeout=TIMEOUT_SECONDS)
+            run_for(processes, 595)
+        assert poller.join() == hold_count * 600  # the lock was released during its tenth sleep
+        assert real_waits.seconds == hold_count * 150  # the third attempt has passed the timeout
+        assert "for a lock that a thread on the real clock held" in poller.caveats()["slow-call"]
+
+
+def test_an_attempt_that_fails_in_real_time_goes_on_in_virtual_time(processes, real_waits):
+    lock = made_by_process(processes, "Lock")
+    with held_by_real_thread(lock):
+        waiter = processes.spawn(try_and_sleep, lock, timeout=TIMEOUT_SECONDS)
+        run_for(processes, 7)
+    assert waiter.join() == 7
+    assert not waiter.caveats()
+
+
+def test_failed_attempts_do_not_use_up_the_timeout_of_a_round(processes, real_waits):
+    def try_all():
+        with ThreadPoolExecutor(len(held)) as pool:
+            return [*pool.map(lambda lock: lock.acquire(timeout=50), held)], monotonic()
+
+    held = [made_by_process(processes, "Lock") for _ in range(4)]
+    with ExitStack() as stack:
+        for lock in held:
+            stack.enter_context(held_by_real_thread(lock))
+        waiter = processes.spawn(try_all, timeout=TIMEOUT_SECONDS)
+        assert waiter.join() == ([False] * 4, 50)
+    assert not waiter.caveats()
+
+
+@each_lock_type
+def test_timed_attempts_at_a_lock_from_outside_take_only_real_time(processes, real_waits, new_lock):
+    lock = new_lock()
+    poller = processes.spawn(try_and_sleep, lock, timeout=TIMEOUT_SECONDS)
+    with held_by_real_thread(lock):
+        run_for(processes, 95)
+    assert poller.join() == 100
+    assert real_waits.seconds == 10 * 50
+    assert not poller.caveats()
+
+
 @each_lock_type
 def test_a_killed_holder_releases_the_lock_and_a_killed_waiter_never_takes_it(processes, new_lock):
     lock = new_lock()
@@ -371,15 +464,19 @@ def test_a_thread_on_the_real_clock_waits_for_a_process(processes):
 
 
 def test_ctrl_c_ends_the_wait_of_the_test():
-    lock = threading.Lock()
-    interrupter = threading.Timer(0.02, signal.pthread_kill, [threading.main_thread().ident, signal.SIGINT])
+    def interrupt():
+        is_started.acquire()  # ``Thread.start`` does not survive a KeyboardInterrupt at every line
+        sleep(0.02)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+    lock, is_started = threading.Lock(), threading.Lock()
+    is_started.acquire()
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        with patched(), lock, pytest.raises(KeyboardInterrupt):
-            interrupter.start()
+        with in_real_thread(interrupt), patched(), lock, pytest.raises(KeyboardInterrupt):
+            is_started.release()
             lock.acquire(timeout=60)
     finally:
-        interrupter.join()
         signal.signal(signal.SIGINT, previous)
 
 

@@ -94,7 +94,7 @@ class Runtime:
         self._signals: SimpleQueue[None] = SimpleQueue()  # ``notify`` puts an item here to wake ``_wait``
         self._is_serving_concurrently = False
         self._parked: list[ProcessThread] = []
-        self._timeout = self._deadline = 0.0  # of the current round, in real seconds
+        self.timeout = self._deadline = 0.0  # of the current round, in real seconds
         self._must_close = False  # ``close`` was called during the current round
 
         # What ``close`` releases.
@@ -200,7 +200,7 @@ class Runtime:
             raise ProcessError(f"{self.name} cannot run in a forked process, which has none of its threads")
         try:
             with self.activated(), self._round():
-                self._timeout = timeout
+                self.timeout = timeout
                 self._deadline = real_seconds() + timeout
                 self._run_until_blocked()
             # A thread that was left behind may have yielded after the round last looked at it.
@@ -305,10 +305,11 @@ class Runtime:
         # If the thread is still running now, it may be waiting in real time for a simulated server.
         while thread.is_running and not self.is_dead:
             if real_seconds() > self._deadline:
-                if thread.real_wait is not FOR_HOLDER or not self.adopts_threads:
+                if thread.real_wait is FOR_HOLDER and self.adopts_threads:
+                    self.stop_waiting_for_holder(thread)
+                elif real_seconds() > self._deadline:  # such a wait may have just ended, and extended the round
                     self._park_at_deadline(thread)
                     return
-                self._stop_waiting_for_holder(thread)
             self.on_real_wait()
             self._serve_concurrently(thread)
             if thread.is_running and self._needs_virtual_time(thread):
@@ -330,17 +331,21 @@ class Runtime:
         """Raise Hang, unless the thread may wait for a delayed request in a way that cannot be seen, as through a file lock."""
         if not self.is_held_up() and not self.has_delayed_thread(besides=thread):
             raise Hang(thread.stack())
-        self._go_on_after(f"kept running for {self._timeout:g} s of real time while a fault delayed one of its requests", thread)
+        self._go_on_after(f"kept running for {self.timeout:g} s of real time while a fault delayed one of its requests", thread)
         self._leave_behind(thread, is_parked=True)
 
-    def _stop_waiting_for_holder(self, thread: ProcessThread) -> None:
+    def extend_round(self, seconds: float) -> None:
+        """Leave some real time out of the current round's ``timeout``."""
+        self._deadline += seconds
+
+    def stop_waiting_for_holder(self, thread: ProcessThread) -> None:
         """Make a thread wait for its lock in virtual time, since the holder may itself be waiting for the simulation."""
-        self._go_on_after(f"waited for {self._timeout:g} s of real time for a lock that a thread on the real clock held", thread)
+        self._go_on_after(f"waited for {self.timeout:g} s of real time for a lock that a thread on the real clock held", thread)
         thread.has_waited_too_long = True
 
     def _go_on_after(self, wait: str, thread: ProcessThread) -> None:
         self.warn("slow-call", f"{self.name} {wait}, and its clock moved on meanwhile\n{thread.stack()}".rstrip())
-        self._deadline = real_seconds() + self._timeout
+        self._deadline = real_seconds() + self.timeout
 
     def _needs_virtual_time(self, thread: ProcessThread) -> bool:
         """Whether a running thread waits in real time for something that waits for a simulated server."""
@@ -432,13 +437,14 @@ class Runtime:
 
 @contextmanager
 def _without_garbage_collection() -> Iterator[None]:
-    was_enabled = gc.isenabled()
+    if not gc.isenabled():  # another simulation's thread may be about to enable it, and disabling it after that would last
+        yield
+        return
     gc.disable()
     try:
         yield
     finally:
-        if was_enabled:
-            gc.enable()
+        gc.enable()
 
 
 def _awaits_response(thread: ProcessThread) -> bool:

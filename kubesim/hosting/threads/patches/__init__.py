@@ -7,10 +7,10 @@ import atexit
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 
-from kubesim.hosting.threads.patches import cleanup, clocks, locks, randomness, sockets, thread_pools, threads
+from kubesim.hosting.threads.patches import cleanup, clocks, holds, locks, randomness, sockets, thread_pools, threads
 from kubesim.hosting.threads.patches.redirect import Redirects, SharedPatches, patched_attributes
 
-_MODULES = (clocks, locks, threads, thread_pools, randomness, sockets, cleanup)
+_MODULES = (clocks, locks, holds, threads, thread_pools, randomness, sockets, cleanup)
 _redirects = Redirects(each for module in _MODULES for each in module.REPLACEMENTS)
 
 

@@ -3,7 +3,7 @@
 | Holder | The waiter waits in |
 | --- | --- |
 | Another thread of the simulation's processes | Virtual time |
-| A thread on the real clock | Real time, so the clock does not outrun that thread; from a round's timeout on, virtual time |
+| A thread on the real clock | Real time, so the clock does not outrun that thread. ``holds.py`` says for how long |
 | The thread that runs the simulation, or an ended one outside | Virtual time, unless a thread on the real clock may release it instead |
 | The waiter itself, or a process's thread that has ended | See ``_awaits_signal_in_virtual_time`` |
 
@@ -16,32 +16,30 @@ import math
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads.clock import real_seconds
 from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
+from kubesim.hosting.threads.patches import holds
 from kubesim.hosting.threads.patches.redirect import Function, Replacement
 from kubesim.hosting.threads.thread import FOR_HOLDER, FOR_SIGNAL, FOR_WORKER, ProcessThread
 from kubesim.kernel.time import SECOND
 
 WAIT_SLICE_SECONDS = 0.1
-_wakers: dict[int, list[Callable[[Any], object]]] = {}  # by a lock's id, what wakes each process that waits for it in virtual time
-# By a lock's id, the holder for which a wait has used up a round's real time. See ``_is_overdue``.
-_overdue_holders: dict[int, object] = {}
 
 
 @contextmanager
 def installed() -> Iterator[None]:
     """Hook the locks during a block. On a version of Python whose locks are unknown, they all wait in real time."""
-    lock_hooks.install(current, _acquire_taken_lock, _wakers)
+    lock_hooks.install(current, _acquire_taken_lock, holds.release_callbacks)
     try:
         yield
     finally:
         lock_hooks.uninstall()
-        _overdue_holders.clear()
+        holds.forget_all()
 
 
 def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -> Any:
@@ -58,15 +56,8 @@ def _acquire_taken_lock(lock: Any, blocking: bool = True, timeout: float = -1) -
     # A finalizer may run in a thread that has just yielded, and a forked child has no scheduler to yield to.
     if not thread.is_running or thread.runtime.pid != os.getpid():
         return NotImplemented
-    thread.has_waited_too_long = _is_overdue(lock)
+    thread.has_waited_too_long = holds.is_overdue(lock)
     return _wait_and_acquire(lock, thread, None if timeout == -1 else timeout)
-
-
-def _is_overdue(lock: Any) -> bool:
-    """Whether a lock has not been released since a wait for it used up a round's real time. No further wait should cost as much."""
-    holder = _overdue_holders.get(id(lock))
-    # Each acquisition notes the ident in a new ``int`` object, so ``is`` tells it from the same thread's next one.
-    return holder is not None and holder is lock_hooks.holder_of(lock)
 
 
 def _wait_and_acquire(lock: Any, thread: ProcessThread, seconds: float | None) -> bool:
@@ -82,7 +73,7 @@ def _wait_and_acquire(lock: Any, thread: ProcessThread, seconds: float | None) -
                 real_deadline = real_seconds() + (deadline_ns - clock.now_ns()) / SECOND
         elif _acquire_in_real_time(lock, thread, real_deadline):
             return True
-        elif real_seconds() >= real_deadline:
+        elif real_seconds() >= real_deadline and not thread.has_waited_too_long:
             return False
     return True
 
@@ -99,20 +90,21 @@ def _woken_by_release(lock: Any, thread: ProcessThread) -> Iterator[None]:
         if not isinstance(holder, int) or holder == thread.runtime.driver_ident or thread.has_waited_too_long:
             thread.runtime.wake()
 
-    wakers = _wakers.setdefault(id(lock), [])
-    wakers.append(wake)
+    callbacks = holds.release_callbacks.setdefault(id(lock), [])
+    callbacks.append(wake)
     thread.awaited_lock = lock
     try:
         yield
     finally:
         thread.awaited_lock = None
-        wakers.remove(wake)
-        if not wakers:
-            _wakers.pop(id(lock), None)
+        callbacks.remove(wake)
+        if not callbacks:
+            holds.release_callbacks.pop(id(lock), None)
 
 
 def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> bool:
     """Wait in slices, so that the process can be killed meanwhile. Return False at the deadline, or once virtual time has to pass."""
+    start = real_seconds()
     is_signal = _hosted_holder(lock) is thread
     if is_signal:
         thread.begin_real_wait()
@@ -122,11 +114,13 @@ def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> 
                 break
             thread.check_alive()
             if thread.has_waited_too_long:
-                _overdue_holders[id(lock)] = lock_hooks.holder_of(lock)
+                holds.hold_of(lock).is_overdue = True
                 return False
             if _needs_virtual_time(lock, thread):
                 return False
         else:
+            if thread.real_wait is FOR_HOLDER:
+                holds.on_failed_attempt(lock, thread, real_seconds() - start)
             return False
     if is_signal:  # otherwise the end of the process could leave the lock acquired, outside the caller's ``with`` block
         thread.rejoin()
