@@ -1,6 +1,7 @@
 """Under faults, a run has the same digest however slow its subprocesses and mocks are, and whatever else the interpreter does.
 
-A command is left out, since it is a process of the operating system, whose requests vary from run to run.
+A command is left out, since its clock never stands still. On the real clock, the cluster's time passes while it waits for a subprocess.
+The clock of a Go program runs at 1/1024 of the real speed, so each second of real time can move a timer by a millisecond.
 """
 
 import asyncio
