@@ -2,7 +2,9 @@
 
 import fcntl
 import sys
+import threading
 import time
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -34,3 +36,12 @@ def test_kill_returns_after_the_program_behind_a_wrapper_has_ended(tmp_path, wra
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         child.kill()
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def test_kill_does_not_call_a_mocked_sleep(monkeypatch):
+    child = ChildProcess(["sleep", "100"], {}, captures_output=False)
+    monkeypatch.setattr("kubesim.hosting.external.child.has_live_member", Mock(side_effect=[True, False]))
+    sleepers = []  # a thread of an earlier test may sleep too
+    with patch("time.sleep", lambda _: sleepers.append(threading.current_thread())):
+        child.kill()
+    assert threading.current_thread() not in sleepers

@@ -1,10 +1,10 @@
 """Starts the process of an external program, collects its output, and kills it together with its subprocesses."""
 
 import os
+import select
 import signal
 import subprocess
 import tempfile
-import time
 import weakref
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -63,4 +63,4 @@ def _wait_for_group(group: int) -> None:
     deadline = real_seconds() + EXIT_SECONDS_MAX
     with outside_process():
         while has_live_member(group) and real_seconds() < deadline:
-            time.sleep(EXIT_POLL_SECONDS)
+            select.select([], [], [], EXIT_POLL_SECONDS)  # the user's test may have mocked ``time.sleep``
