@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import BrokenExecutor, ThreadPoolExecutor
 from datetime import timedelta
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from loky.backend.queues import Queue
 
 from kubesim import load_sweep, replay, sweep
 from kubesim.studies.fault_source import _as_json
@@ -84,6 +86,20 @@ def test_a_run_that_always_kills_its_process_fails_alone():
     assert table["value"] == [0, None, 2] and "died twice" in table["error"][1]
 
 
+def test_a_sweep_waits_for_the_thread_that_holds_the_semaphores_of_its_worker(monkeypatch):
+    """Otherwise a command may exit first, and loky warns of leaked semaphores."""
+    feed, feeders = Queue._feed, []
+
+    def feed_and_linger(*arguments):
+        feeders.append(threading.current_thread())
+        feed(*arguments)
+        time.sleep(0.3)
+
+    monkeypatch.setattr(Queue, "_feed", staticmethod(feed_and_linger))
+    assert sweep(lambda seed: seed, {}, seeds=1, workers=1)["value"] == [0]
+    assert [each.is_alive() for each in feeders] == [False]
+
+
 @pytest.fixture
 def dask_cluster(tmp_path):
     """A scheduler and two worker processes, on loopback only, in a folder from which the tests cannot be imported."""
@@ -117,6 +133,9 @@ def test_dask_gives_the_serial_table_also_when_a_worker_is_killed(serial, dask_c
         client.wait_for_workers(2, timeout=120)
         assert sweep(study, GRID, seeds=2, executor=client) == serial
     assert sweep(killing_its_worker_once(tmp_path / "killed"), GRID, seeds=2, executor=address) == serial
+    deadline = time.monotonic() + 120  # a killed process closes its connections before it has an exit status
+    while all(worker.poll() is None for worker in workers) and time.monotonic() < deadline:
+        time.sleep(0.01)
     assert {worker.poll() for worker in workers} == {None, -signal.SIGKILL}
 
 

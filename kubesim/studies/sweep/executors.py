@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from queue import SimpleQueue
+from threading import Thread
 from typing import Any
 
 import loky  # type: ignore[import-untyped]
@@ -16,6 +17,7 @@ from kubesim.forking.child_process import end_with_parent
 SERIAL = "serial"
 WORKERS_MAX = 1024
 IDLE_SECONDS = 10  # after which an idle worker exits
+FEEDER_SECONDS_MAX = 30  # only against a hang
 CONNECT_SECONDS = 10
 WORKER_WAIT_SECONDS = 120
 ExecutorSpec = Executor | int | str | None
@@ -42,6 +44,7 @@ class LocalPool(Executor):
         self._threads = ThreadPoolExecutor(workers)
         self._processes: dict[int, Any] = {}  # slot number -> an executor with a single process, started on first use
         self._closed = False
+        self._slot_count = workers
         self._idle_slots: SimpleQueue[int] = SimpleQueue()
         for slot in range(workers):
             self._idle_slots.put(slot)
@@ -73,9 +76,21 @@ class LocalPool(Executor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop the processes now, also in the middle of a task."""
         self._closed = True
+        is_idle = self._idle_slots.qsize() == self._slot_count
         for process in list(self._processes.values()):
+            feeder = _feeder_of(process)
             process.shutdown(kill_workers=True)
+            if feeder is not None and is_idle:  # one that was sending a task to a killed worker may never end
+                feeder.join(FEEDER_SECONDS_MAX)
         self._threads.shutdown(cancel_futures=True)
+
+
+def _feeder_of(process: Any) -> Thread | None:
+    """Return the thread that sends a loky executor's tasks to its worker.
+
+    It holds named semaphores until it ends, and loky does not wait for it. If a command exited first, loky would warn of a leak.
+    """
+    return getattr(getattr(process, "_call_queue", None), "_thread", None)
 
 
 @contextmanager
