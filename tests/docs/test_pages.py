@@ -31,6 +31,7 @@ def run(command, folder, status=0, *, may_fork=False):
     """Run a command line. Only ``kubesim`` is ever forked: in a page's own program, the zygote's modules would hide a missing import."""
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = os.environ | {"PATH": path, "PYTEST_ADDOPTS": "-p no:schemathesis"}  # no page uses that plugin, and its import is slow
+    environment["CI"] = "true"  # hypothesis then draws the same examples in each run, and has no limits on time
     one_line = command.replace("\\\n", "")
     if may_fork and one_line.startswith("kubesim ") and not NEEDS_SHELL.search(one_line):
         words = [zygote.KUBESIM, *shlex.split(one_line)[1:]]
