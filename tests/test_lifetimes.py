@@ -143,9 +143,16 @@ CALLS = {
 }
 
 
+def clear_type_cache():
+    """Python's cache of attribute lookups keeps hundreds of names alive, and their addresses decide how many."""
+    clear = sys._clear_internal_caches if sys.version_info >= (3, 13) else sys._clear_type_cache
+    clear()
+
+
 def alive():
     """Return the parts of simulations that exist, and the number of Python's allocated blocks."""
     clear_memos()  # they are bounded
+    clear_type_cache()
     gc.collect()
     gc.collect()
     parts = sum(issubclass(type(each), Kernel | SchedulingEngine | RevisionStore | PodInfo) for each in gc.get_objects())
