@@ -13,7 +13,7 @@ from tests import zygote
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("checker", "arguments"), [("check_surface.py", []), ("check.py", [zygote.KUBESIM])], ids=["check_surface.py", "check.py"]
+    ("checker", "arguments"), [("check_surface.py", []), ("on_own_ports.py", [zygote.KUBESIM])], ids=["check_surface.py", "check.py"]
 )
 @pytest.mark.usefixtures("hypothesis_caches")
 def test_the_released_api_and_data_directories(checker, arguments):

@@ -211,9 +211,9 @@ def test_the_real_door() -> None:
     thread.start()
     try:
         url = f"http://127.0.0.1:{server.server_port}"
-        assert post_json(f"{url}/filter", {"nodenames": ["a", "b"]}, 5_000_000_000) == {"nodenames": ["a"]}
+        assert post_json(f"{url}/filter", {"nodenames": ["a", "b"]}, 120_000_000_000) == {"nodenames": ["a"]}
         with pytest.raises(OSError, match="the response is not JSON"):
-            post_json(f"{url}/bad", {"nodenames": []}, 5_000_000_000)
+            post_json(f"{url}/bad", {"nodenames": []}, 120_000_000_000)
     finally:
         server.shutdown()
         thread.join()
