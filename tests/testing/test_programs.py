@@ -97,6 +97,13 @@ def test_a_cluster_with_another_date_warns_and_its_time_passes_in_step(monkeypat
         assert "start_time" in str(cluster.warnings[0])
 
 
+def test_a_stall_before_the_program_has_seen_a_change_uses_up_no_patience(monkeypatch):
+    with Cluster(nodes=1) as cluster:
+        scenario(cluster, "twice_after_a_timer", patience=0.4)
+        monkeypatch.setattr("kubesim.hosting.external.real_clock.real_seconds", lambda: real_seconds() + 1)
+        assert len(names(cluster.run_until_converged())) == 1
+
+
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the system calls are known for x86-64 only")
 def test_a_program_without_a_timer_does_not_use_up_its_patience():
     with Cluster(nodes=1) as cluster:

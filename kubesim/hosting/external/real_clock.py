@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 TICK_NS = 20 * MILLISECOND
 SERVING_GAP_SECONDS_MAX = 0.1  # a longer gap in serving means that the user's test was running, and not the cluster
 MARGIN_SECONDS = 0.1  # so that a timer as long as the patience still fires
+DELIVERY_NS = 3 * TICK_NS  # within this time, the watch events of a change reach the program, which is then served until it is idle
 # A cluster that never stops changing would run in real time for hours. So the clock fast-forwards once the last external change (by the
 # user's test or a fault) is older than both of the next two limits. The patience is then shortened, and each tick skips ahead.
 FAST_FORWARD_AFTER_PATIENCES = 12
@@ -40,6 +41,8 @@ class RealClock(Clock):
         self._kernel = program.kernel
         self._anchor = self._kernel.now_ns, start_seconds or real_seconds()  # a moment in the cluster's time and in real time
         self._last_change_seconds = self._last_external_change_seconds = self._last_served_seconds = real_seconds()
+        self._last_change_ns = self._kernel.now_ns
+        self._delivered_seconds = self._last_change_seconds  # when the program had reacted to the last change, as by setting a timer
         self._next_tick_ns = 0  # 0 while the cluster's clock may jump
         self._last_distinct_count = -1  # ``program.traffic.distinct_count`` at the last turn
         self._inspected_change_seconds = 0.0  # the time of the change after which the program's threads were last inspected
@@ -56,6 +59,7 @@ class RealClock(Clock):
     def on_change(self, is_external: bool) -> None:
         """Start the patience anew. ``is_external`` is true if the user's test or a fault has made the change."""
         self._last_change_seconds = real_seconds()
+        self._last_change_ns = self._kernel.now_ns
         if is_external:
             self._last_external_change_seconds = self._last_change_seconds
         if not self._next_tick_ns:
@@ -89,9 +93,13 @@ class RealClock(Clock):
         due_seconds = anchor_seconds + (self._kernel.now_ns + TICK_NS - anchor_ns) / SECOND
         program.serve_for(TICK_NS / SECOND if self._is_fast_forwarding else due_seconds - real_seconds())
         self._last_served_seconds = real_seconds()
-        if program.is_alive and (self._is_patience_over or self._last_distinct_count != program.traffic.distinct_count):
+        if self._is_delivering:
+            self._delivered_seconds = self._last_served_seconds
+        was_patience_over = self._is_patience_over  # only a turn that begins after the patience has seen all timers within it
+        if program.is_alive and (was_patience_over or self._last_distinct_count != program.traffic.distinct_count):
             self.turn()
-        if not program.is_alive or ((self._is_patience_over or self._has_no_timer()) and not program.traffic.webhook_count):
+        is_patience_over = was_patience_over and self._is_patience_over  # the turn may have brought a change
+        if not program.is_alive or ((is_patience_over or self._has_no_timer()) and not program.traffic.webhook_count):
             self._next_tick_ns = 0
         else:
             self._schedule_tick()
@@ -99,7 +107,8 @@ class RealClock(Clock):
     def _has_no_timer(self) -> bool:
         """Return whether the program has no timer, so that further waiting is useless. This is checked once after each change."""
         program = self._program
-        if self._inspected_change_seconds == self._last_change_seconds or real_seconds() - self._last_change_seconds < MARGIN_SECONDS:
+        is_too_early = self._is_delivering or real_seconds() - self._last_change_seconds < MARGIN_SECONDS
+        if is_too_early or self._inspected_change_seconds == self._last_change_seconds:
             return False
         self._inspected_change_seconds = self._last_change_seconds
         self.turn()
@@ -115,6 +124,10 @@ class RealClock(Clock):
         self._program.set_timer(self._next_tick_ns, self._tick)
 
     @property
+    def _is_delivering(self) -> bool:
+        return self._kernel.now_ns - self._last_change_ns <= DELIVERY_NS
+
+    @property
     def _is_fast_forwarding(self) -> bool:
         return self._last_change_seconds - self._last_external_change_seconds > max(
             FAST_FORWARD_AFTER_PATIENCES * self._program.patience_seconds, FAST_FORWARD_AFTER_SECONDS
@@ -126,7 +139,9 @@ class RealClock(Clock):
         program = self._program
         patience = min(program.patience_seconds, FAST_FORWARD_PATIENCE_SECONDS) if self._is_fast_forwarding else program.patience_seconds
         is_paused = program.is_paused and patience < math.inf
-        return is_paused or real_seconds() - self._last_change_seconds > patience + MARGIN_SECONDS
+        # A busy machine may take longer than the margin to show the program a change.
+        start_seconds = max(self._last_change_seconds + MARGIN_SECONDS, self._delivered_seconds)
+        return is_paused or real_seconds() - start_seconds > patience
 
     def busy_until_ns(self) -> int:
         """Return a future time while the cluster is paced by real time, and otherwise 0."""
