@@ -212,7 +212,8 @@ def test_an_interrupted_go_test_leaves_no_process_and_no_file(tmp_path, kill, nu
     (tmp_path / "stuck_test.go").write_text(STUCK_TEST)
     temporary, pid_file = tmp_path / "tmp", tmp_path / "pid"
     temporary.mkdir()
-    command = ["env", "--default-signal=INT", f"TMPDIR={temporary}", sys.executable, "-m", "kubesim", "go", "test", "."]
+    go_test = ["go", "test", "-timeout=0", "."]  # the virtual clock would jump to a timeout at once, and end the test before the signal
+    command = ["env", "--default-signal=INT", f"TMPDIR={temporary}", sys.executable, "-m", "kubesim", *go_test]
     with subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as process:
         while process.poll() is None and not (pid_file.exists() and pid_file.read_text()):
             time.sleep(0.05)

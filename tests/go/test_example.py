@@ -77,6 +77,19 @@ def test_the_envtest_suite_passes_unchanged(manager, tmp_path):
     assert result.returncode == 0 and result.stdout.count("--- PASS") == 3, result.stdout + result.stderr
 
 
+def with_own_ports(source):
+    """Give each environment of a suite its ports. envtest would pick and release some that another test's socket can take first."""
+
+    def control_plane(match):
+        etcd = f'&envtest.Etcd{{URL: &url.URL{{Scheme: "http", Host: "127.0.0.1:{free_port()}"}}}}'
+        address = f'envtest.ListenAddr{{Address: "127.0.0.1", Port: "{free_port()}"}}'
+        apiserver = f"&envtest.APIServer{{SecureServing: envtest.SecureServing{{ListenAddr: {address}}}}}"
+        return f"{match[0]}ControlPlane: envtest.ControlPlane{{Etcd: {etcd}, APIServer: {apiserver}}},"
+
+    source = re.sub(r"envtest\.Environment\{", control_plane, source).replace("import (", 'import (\n"net/url"')
+    return source.replace("InstallOptions{", f'InstallOptions{{LocalServingHost: "127.0.0.1", LocalServingPort: {free_port()}, ')
+
+
 @pytest.mark.slow
 def test_go_test_runs_the_suite_and_its_server_on_one_virtual_clock(manager, tmp_path, monkeypatch, capfd):
     """With the backup after an hour in place of a second, and a second environment whose certificates are dated that much later."""
@@ -84,7 +97,7 @@ def test_go_test_runs_the_suite_and_its_server_on_one_virtual_clock(manager, tmp
     text = suite.read_text().replace('"shop", time.Second)', '"shop", time.Hour)\ntime.Sleep(59*time.Minute + 30*time.Second)')
     text = text.replace("import (", 'import (\n"k8s.io/client-go/discovery"') + BUSY_TEST
     text += 'func TestLater(t *testing.T) { e := &envtest.Environment{}; _, err := e.Start(); must(t, err); t.Fatal("left running") }\n'
-    (tmp_path / "suite_test.go").write_text(text)
+    (tmp_path / "suite_test.go").write_text(with_own_ports(text))
     (tmp_path / "overlay.json").write_text(json.dumps({"Replace": {str(suite): str(tmp_path / "suite_test.go")}}))
     monkeypatch.setenv("USE_EXISTING_CLUSTER", "")
     go_arguments = ["-C", str(EXAMPLE), "-overlay", str(tmp_path / "overlay.json"), "./...", "-v"]
