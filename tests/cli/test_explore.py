@@ -2,6 +2,7 @@
 
 import json
 import sys
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,11 @@ from kubesim import ApiError, Cluster
 from kubesim.cli.explore import describe_error
 from kubesim.cli.kopf_command import KopfCommand, read_kopf_command
 from kubesim.cli.main import main
+from kubesim.hosting.external import procfs, program
+from kubesim.hosting.threads.clock import real_seconds
 from kubesim.testing import Coverage
 from kubesim.testing.exploration.scenario_file import read_scenario_file
+from tests.hosting.hangs import TIMEOUT_SECONDS
 from tests.testing.controllers.kit import IS_FULL, definition, make
 
 pytest.importorskip("uvicorn")
@@ -27,7 +31,7 @@ def explore(*arguments, scenario=EXAMPLE / "scenario.yaml"):
 @pytest.mark.slow
 def test_a_bug_on_the_official_client_is_found_and_replayed_and_its_fix_passes(capfd):
     pytest.importorskip("kubernetes")
-    command = ["--json", "--patience", "0.5", "--", sys.executable, EXAMPLE / "key_operator.py"]
+    command = ["--json", "--patience", "0.5", "--timeout", TIMEOUT_SECONDS, "--", sys.executable, EXAMPLE / "key_operator.py"]
     assert explore(*([] if IS_FULL else ["--fault", "lost-answer"]), *command, "--bug") == 1
     found = json.loads(capfd.readouterr().out)["violation"]
     assert [each["kind"] for each in found["faults"]] == ["lost-answer"]
@@ -40,14 +44,17 @@ def test_a_bug_on_the_official_client_is_found_and_replayed_and_its_fix_passes(c
     assert covered["faults"]["crash-after"] and not covered["unreached"]
 
 
-@pytest.mark.parametrize(("end", "message"), [("exit 3", "exited with status 3"), ("wait", "did not start, or hangs")])
+@pytest.mark.parametrize(("end", "message"), [("exit 3", "exited with status 3"), (': > "$0"; wait', "did not start, or hangs")])
 @pytest.mark.slow
-def test_an_operator_that_does_not_start_shows_its_output_and_leaves_no_process(capsys, end, message):
-    assert explore("--timeout", "1", "--", "sh", "-c", f"sleep 100 & echo child $!; {end}") == 2
+def test_an_operator_that_does_not_start_shows_its_output_and_leaves_no_process(capsys, monkeypatch, tmp_path, end, message):
+    # Once the script says that it is stuck, each reading of the clock skips a timeout.
+    stuck = tmp_path / "stuck"
+    skipped_seconds = count(step=TIMEOUT_SECONDS)
+    monkeypatch.setattr(program, "real_seconds", lambda: real_seconds() + (next(skipped_seconds) if stuck.exists() else 0))
+    assert explore("--timeout", TIMEOUT_SECONDS, "--", "sh", "-c", f"sleep 100 & echo child $!; {end}", stuck) == 2
     error = capsys.readouterr().err
     assert message in error
-    command_line = Path(f"/proc/{int(error.rpartition('child')[2])}/cmdline")
-    assert not command_line.exists() or not command_line.read_bytes()
+    assert not procfs.name_of(int(error.rpartition("child")[2]))
 
 
 @pytest.mark.parametrize(("passed", "status"), [(0, 2), (1, 0)])

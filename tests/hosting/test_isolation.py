@@ -20,15 +20,17 @@ import pytest
 import time_machine
 
 from kubesim import Cluster, Quorum
+from kubesim.hosting.external import virtual_clock
 from kubesim.hosting.threads import ProcessError, links
 from kubesim.hosting.threads.patches import clocks
 from kubesim.testing import explore
+from tests.hosting.hangs import TIMEOUT_SECONDS
 from tests.ports import free_port
 
 
 @contextmanager
 def late_loopback(seconds=0.003):
-    """What is sent on a TCP socket arrives a little later, complete and in order."""
+    """What is sent on a TCP socket arrives a little later, complete and in order. It is awaited even if a busy machine delays it more."""
     pending, real_send = queue.SimpleQueue(), socket.socket.send
 
     def deliver():
@@ -47,7 +49,11 @@ def late_loopback(seconds=0.003):
     courier = threading.Thread(target=deliver)
     courier.start()
     try:
-        with patch.object(socket.socket, "send", send):
+        with (
+            patch.object(socket.socket, "send", send),
+            patch.object(links, "FLIGHT_SECONDS_MAX", TIMEOUT_SECONDS),
+            patch.object(virtual_clock, "FLIGHT_SECONDS_MAX", TIMEOUT_SECONDS),
+        ):
             yield
     finally:
         pending.put(None)
@@ -205,7 +211,7 @@ def test_a_time_machine_with_other_private_parts_is_refused_with_the_remedy(monk
 PORT_OWNERS = {
     "a plain socket": "listener = socket.socket(); listener.bind(('127.0.0.1', PORT)); listener.listen()",
     "a thread": "bound = threading.Event()\ndef serve():\n    listener = socket.create_server(('127.0.0.1', PORT))\n    bound.set()\n"
-    "    listener.accept()\nthreading.Thread(target=serve).start(); assert bound.wait(5)",
+    "    listener.accept()\nthreading.Thread(target=serve).start(); assert bound.wait(120)",
 }
 
 

@@ -398,6 +398,8 @@ def test_a_command_may_start_during_an_outage(cluster):
 def test_a_command_that_keeps_exiting_during_an_outage_is_restarted(cluster):
     lose_quorum(cluster)
     command = cluster.add_operator([sys.executable, "-c", SCRIPT, "1", "600"], patience="2s")
+    cluster.run_until(lambda _: command.start_count == 4, catch_up=False)
+    command.command[-2] = str(TIMEOUT_SECONDS)  # the next start has to get its response, however slow the machine is
     cluster.run_until(lambda _: command.start_count == 5, catch_up=False)
     cluster.faults.end_all()
     assert names(cluster.run_until_converged()) == ["a"]

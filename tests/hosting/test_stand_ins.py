@@ -3,6 +3,8 @@
 import socket
 import subprocess
 import sys
+import time
+from contextlib import suppress
 
 import pytest
 
@@ -25,5 +27,9 @@ def test_a_stand_in_ends_with_its_parent(tmp_path, name, flag):
     port = free_port()
     command = [sys.executable, "-c", TEST, str(port), write_assets(["--components=apiserver"], tmp_path) / name, f"{flag}{port}"]
     subprocess.run(command, stdout=subprocess.PIPE, timeout=120, check=True)  # returns when the stand-in has closed the pipe too
+    deadline = time.monotonic() + 120
     with pytest.raises(ConnectionRefusedError):
-        socket.create_connection(("127.0.0.1", port))
+        while time.monotonic() < deadline:  # a process that ends may close its pipe before its port
+            with suppress(ConnectionResetError):
+                socket.create_connection(("127.0.0.1", port)).close()
+            time.sleep(0.01)

@@ -1,5 +1,6 @@
 """Each run has one outcome, a failing assertion is never lost, and a search that has tested nothing is an error."""
 
+import ctypes
 import time
 from contextlib import suppress
 
@@ -10,7 +11,6 @@ from hypothesis import strategies as st
 from kubesim.drive import deadline
 from kubesim.etcd import Unavailable
 from kubesim.testing import NoVerdict, Violation, explore, explore_quorum
-from kubesim.testing.search.trial import Trials
 from tests.testing.controllers.kit import definition, delete, ensure, for_site, make, site, story
 
 
@@ -88,20 +88,26 @@ def test_no_run_and_an_unreached_replay_are_errors(search, build):
 
 
 @pytest.mark.slow
-# The interrupt may land in a weak reference's callback. Python then reports and drops it, and the deadline raises it again.
-@pytest.mark.filterwarnings("ignore:(?s).*TimeIsUp:pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize(("search", "build"), [(explore, on_a_cluster), (explore_quorum, on_a_quorum)])
 def test_the_time_limit_ends_a_run_that_spins(search, build, monkeypatch):
     def spin_if(step, is_disturbed):
+        if is_disturbed:
+            spins.append(step)
         while is_disturbed:
             pass
 
-    def run_briefly(self, plan, run=Trials._run):
-        monkeypatch.setattr(deadline, "GRACE_SECONDS", 0.05)
-        return run(self, plan)
+    def interrupt_only_the_spin(thread_id, error, interrupt=ctypes.pythonapi.PyThreadState_SetAsyncExc):
+        """On a busy machine, the grace period would end at any place before the spin, or once more during the clean-up."""
+        if error.value is not deadline.TimeIsUp:
+            interrupt(thread_id, error)
+        elif spins:
+            spins.clear()
+            interrupt(thread_id, error)
 
-    monkeypatch.setattr(deadline, "GRACE_SECONDS", 600)  # for the runs without faults
-    monkeypatch.setattr(Trials, "_run", run_briefly)
+    spins = []
+    monkeypatch.setattr(deadline, "GRACE_SECONDS", 0.05)
+    monkeypatch.setattr(deadline, "REPEAT_SECONDS", 0.05)
+    monkeypatch.setattr(ctypes.pythonapi, "PyThreadState_SetAsyncExc", interrupt_only_the_spin)
     with pytest.raises(NoVerdict, match="before any run had passed or failed") as caught:
         search(build(["1s"], spin_if), time_limit="0s", faults="lost-answer")
     coverage = caught.value.coverage

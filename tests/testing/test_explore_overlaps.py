@@ -10,7 +10,9 @@ import pytest
 kopf = pytest.importorskip("kopf")
 client = pytest.importorskip("kubernetes.client")
 from kubesim import Cluster  # noqa: E402
+from kubesim.hosting.threads.thread import FOR_HOLDER  # noqa: E402
 from kubesim.testing import OperatorError, builders, explore  # noqa: E402
+from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when  # noqa: E402
 from tests.testing.controllers import kit  # noqa: E402
 
 pytestmark = pytest.mark.slow
@@ -95,7 +97,7 @@ def test_a_lone_handler_is_not_slowed_down():
     assert "slow" not in kit.without_runs(allocating(names=["blog"])).left
 
 
-def test_a_deadlock_of_two_handlers_is_a_hang():
+def test_a_deadlock_of_two_handlers_is_a_hang(monkeypatch):
     def handlers():
         locks = {"blog": threading.Lock(), "shop": threading.Lock()}
 
@@ -107,7 +109,8 @@ def test_a_deadlock_of_two_handlers_is_a_hang():
 
     with Cluster(nodes=1) as cluster:
         cluster.apply(kit.definition())
-        cluster.add_operator(handlers, timeout="2s")
+        threads = cluster.add_operator(handlers, timeout=TIMEOUT_SECONDS).runtime.threads
+        time_out_when(monkeypatch, lambda: any(each.real_wait is FOR_HOLDER for each in threads))
         cluster.apply(kit.site("blog", peer="shop"), kit.site("shop", peer="blog"))
         with pytest.raises(OperatorError, match="hangs"):
             cluster.run_for("1m")

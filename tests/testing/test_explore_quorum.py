@@ -16,6 +16,7 @@ from kubesim.testing import Violation, explore_quorum
 from kubesim.testing.quorum_exploration.run import Run, Setup
 from kubesim.testing.quorum_exploration.run_checker import RunChecker
 from kubesim.testing.search.selection import Selection
+from tests.hosting.hangs import TIMEOUT_SECONDS
 from tests.quorum.test_aimed_faults import Gateway, encoded
 
 pytestmark = pytest.mark.slow
@@ -168,7 +169,7 @@ def test_workers_keep_going_and_accept_give_the_same_findings():
     assert explore_quorum(partial(transfer, mistake="no-marker"), accept="end-state", budget=0, max_runs=3).accepted
 
 
-def test_the_verdict_says_what_was_left_and_not_compared():
+def test_the_verdict_says_what_was_left_and_not_compared(monkeypatch):
     def scenario(quorum):
         def beat():
             while True:
@@ -179,6 +180,7 @@ def test_the_verdict_says_what_was_left_and_not_compared():
 
     coverage = explore_quorum(scenario, max_runs=2, budget=0)
     assert coverage.runs == 2 and coverage.skipped == coverage.left.total() > 0 and "do not come to rest" in str(coverage)
+    monkeypatch.setattr("kubesim.drive.deadline.GRACE_SECONDS", TIMEOUT_SECONDS)  # so that a slow run is not cut off
     assert explore_quorum(scenario, time_limit="0s").runs == 1
 
 
@@ -230,8 +232,9 @@ def test_a_program_that_starts_later_meets_the_faults_of_an_earlier_one():
     assert explore_quorum(staggered, faults="pause:get", budget=0).runs == 2
 
 
-def test_a_short_search_tries_several_kinds_and_says_that_its_time_was_up():
+def test_a_short_search_tries_several_kinds_and_says_that_its_time_was_up(monkeypatch):
     assert {"lost-answer", "crash-after", "pause"} <= explore_quorum(lock, max_runs=6, budget=0).faults.keys()
+    monkeypatch.setattr("kubesim.drive.deadline.GRACE_SECONDS", TIMEOUT_SECONDS)  # so that a slow run is not cut off
     coverage = explore_quorum(transfer, time_limit="0s", budget=4)
     assert coverage.left["combinations"] == 4 and "time-limit" in coverage.warnings
 

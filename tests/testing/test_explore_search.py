@@ -5,6 +5,7 @@ import pytest
 from kubesim.testing import explore
 from kubesim.testing.exploration import branches
 from kubesim.testing.search.trial import Trials
+from tests.hosting.hangs import TIMEOUT_SECONDS
 from tests.testing.controllers import classic
 from tests.testing.controllers.kit import delete, ensure, for_site, make, set_status, site, story, tolerating, violation, without_runs
 
@@ -39,7 +40,8 @@ def test_a_crash_after_a_refused_write_only_repeats_the_crash_before_it():
     assert after.repeats == 0 and both.repeats == 5  # the second reconcile creates five ConfigMaps that exist
 
 
-def test_a_search_ends_when_its_time_is_up_and_says_what_is_left():
+def test_a_search_ends_when_its_time_is_up_and_says_what_is_left(monkeypatch):
+    monkeypatch.setattr("kubesim.drive.deadline.GRACE_SECONDS", TIMEOUT_SECONDS)  # so that a slow run is not cut off
     covered, planned = explore(STORY, time_limit="0s"), without_runs(STORY).skipped
     assert (covered.runs, covered.skipped, covered.left["combinations"]) == (1, planned - 1, 50)
     assert covered.warnings["time-limit"] == f"the time was up after 1 of {planned + 50} runs"

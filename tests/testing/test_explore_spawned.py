@@ -10,6 +10,7 @@ import pytest
 
 from kubesim import ApiError, Cluster
 from kubesim.testing import Violation, explore
+from tests.hosting.hangs import TIMEOUT_SECONDS
 from tests.testing.controllers import kit
 
 pytestmark = pytest.mark.slow
@@ -188,7 +189,7 @@ def test_functions_may_keep_their_clients_between_runs():
 
     def scenario(cluster):
         for name in ("first", "second"):
-            cluster.spawn(stamp, name, name=name, timeout="10s")
+            cluster.spawn(stamp, name, name=name, timeout=TIMEOUT_SECONDS)
         for name in ("clay", "sand"):
             cluster.apply({**SECRET, "metadata": {"name": name}})
             cluster.run_until_converged()

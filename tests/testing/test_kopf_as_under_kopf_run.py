@@ -37,15 +37,7 @@ HANDLER = "import kopf\n@kopf.on.create('sites')\ndef seen(**_): return {}"
 def interpreter():
     patched = time.sleep, time.monotonic, builtins.print, uuid.os, threading.Thread.start, kubernetes.client.Configuration._default
     own = [name for name in sys.modules if name.startswith(("__kopf_script", "shop"))]
-    return (
-        patched,
-        own,
-        {**os.environ, "PYTEST_CURRENT_TEST": ""},
-        [*sys.path],
-        [*sys.meta_path],
-        random.getstate(),
-        set(threading.enumerate()),
-    )
+    return patched, own, {**os.environ, "PYTEST_CURRENT_TEST": ""}, [*sys.path], [*sys.meta_path], random.getstate()
 
 
 @pytest.fixture
@@ -55,10 +47,12 @@ def cluster(tmp_path, monkeypatch):
     with Cluster(nodes=0) as first:  # imports what the host needs
         first.add_operator(bool)
     before = interpreter()
+    threads = set(threading.enumerate())
     with Cluster(nodes=0) as cluster:
         cluster.apply(kit.definition(), kit.site())
         yield cluster
     assert interpreter() == before
+    assert set(threading.enumerate()) <= threads  # those of earlier tests may have ended meanwhile
     assert time.time() != pytest.approx(cluster.kernel.now_ns / 1e9, abs=1)
 
 

@@ -196,7 +196,7 @@ def test_a_timer_that_waits_for_an_idle_object_fires_whenever_the_last_change_wa
     fired = set()
     with Cluster(nodes=1) as cluster:
         cluster.apply(kit.definition())
-        cluster.add_operator(handlers, timeout=10)
+        cluster.add_operator(handlers, timeout=TIMEOUT_SECONDS)
         for number in range(20):
             cluster.apply(kit.site(f"site-{number}"))
             cluster.run_for("3007ms")
