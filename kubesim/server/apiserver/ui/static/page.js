@@ -11,6 +11,7 @@ let state = null;
 let selected = null; // the namespace and name of the Pod that is shown
 let start = 0; // the position of the first node that is shown
 let polls = 0;
+let lastPoll = null; // the promise of the poll that began last
 let tiles = null; // the geometry of the map
 
 // ---- requests
@@ -55,12 +56,17 @@ async function act(method, path, body) {
 const inject = (fault) => act("POST", "/kubesim/faults", fault);
 const endFault = (fault) => act("DELETE", `/kubesim/faults/active/${fault.number}`);
 
-async function refresh() {
-  const poll = ++polls;
+// The promise is resolved once the page shows a state that is not older than this call.
+function refresh() {
+  lastPoll = readAndShow(++polls);
+  return lastPoll;
+}
+
+async function readAndShow(poll) {
   try {
     const cluster = await read("cluster", { search: $("search").value.trim(), start });
     const pod = selected && (await read("pod", { ...selected, node: $("versus").value.trim() }).catch(nullIfGone));
-    if (poll !== polls) return; // a later poll has begun
+    if (poll !== polls) return lastPoll; // a later poll has begun
     state = cluster;
     start = cluster.nodes.start;
     const focused = document.activeElement;
