@@ -115,13 +115,6 @@ def test_a_page_of_a_list_that_is_gone(served: Served) -> None:
     assert [item["metadata"]["name"] for item in rest["items"]] == ["b"]
 
 
-def watches(served: Served) -> int:
-    """How many watches the server has open, by its metrics."""
-    served.connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {ADMIN}"})
-    text = served.connection.getresponse().read().decode()
-    return sum(int(float(line.rpartition(" ")[2])) for line in text.splitlines() if line.startswith("apiserver_longrunning_requests{"))
-
-
 def open_watch(served: Served, query: str = "") -> socket.socket:
     """A watch whose first event has come."""
     host, _, port = served.address.partition(":")
@@ -134,19 +127,19 @@ def open_watch(served: Served, query: str = "") -> socket.socket:
 
 def test_a_watcher_that_does_not_read_and_one_that_vanishes(served: Served) -> None:
     slow, vanished = open_watch(served), open_watch(served)
-    assert watches(served) == 2
+    assert served.watch_count() == 2
     vanished.close()
     text = "x" * 500_000
     for number in range(40):  # far more than the sockets' buffers take
         patch = orjson.dumps({"data": {"k": f"{number}{text}"}})
         assert ask(served, "PATCH", f"{MAPS}/b", patch, "application/merge-patch+json")[0] == 200
-    while watches(served) != 1:
+    while served.watch_count() != 1:
         pass
     seen = b""
     while b'"k":"39xx' not in seen:  # nothing was lost for the one who takes it late
         seen = seen[-20:] + slow.recv(1 << 20)
     slow.close()
-    while watches(served):
+    while served.watch_count():
         pass
 
 

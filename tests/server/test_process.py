@@ -73,6 +73,12 @@ class Served:
         name: str = answer["status"]["userInfo"]["username"]
         return name
 
+    def watch_count(self) -> int:
+        """How many watches the server has open, by its metrics."""
+        self.connection.request("GET", "/metrics", headers={"Authorization": "Bearer admin-token"})
+        text = self.connection.getresponse().read().decode()
+        return sum(int(float(line.rpartition(" ")[2])) for line in text.splitlines() if line.startswith("apiserver_longrunning_requests{"))
+
     def kill(self) -> None:
         """Kill the process without a chance to say goodbye."""
         os.kill(self.process.pid, signal.SIGKILL)

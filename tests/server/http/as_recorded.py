@@ -12,6 +12,8 @@ from typing import Any
 
 from kubesim.apiserver.managed_fields import FieldTracker
 from kubesim.cli.main import entry
+from kubesim.drive import stepped
+from kubesim.kernel.time import HOUR
 from kubesim.server.apiserver import bootstrap, health
 from kubesim.server.apiserver.auth import policy
 from tests.recordings import RECORDED
@@ -37,6 +39,11 @@ def leave_etcd_out_of_readyz() -> None:
     health.CHECKS["readyz"] = health.INDEXED_CHECKS["readyz"] = tuple(name for name in health.CHECKS["readyz"] if "etcd" not in name)
 
 
+def catch_up_before_each_request() -> None:
+    """The recorded controllers had reacted by the next request. On a busy machine, that could come between two slices of their work."""
+    stepped.SLICE_NS = HOUR
+
+
 def surround() -> None:
     """Give this process what the recorded server had."""
     defaults = list(policy.default_objects())
@@ -45,6 +52,7 @@ def surround() -> None:
     publisher = copies(defaults, "root-ca-cert-publisher", "service-ca-cert-publisher")
     policy.default_objects = lambda release=None: iter([*defaults, viewer_role, viewer_binding, *publisher])
     leave_etcd_out_of_readyz()
+    catch_up_before_each_request()
     made, found = bootstrap.config_map_requests, authority()
     bootstrap.config_map_requests = lambda own, proxy, today: made(found, found, today)
     start = FieldTracker.__init__

@@ -2,6 +2,7 @@
 
 Run as a module: ``python -m tests.server.kubectl.cluster DIRECTORY``. A line on standard input, "settled", "fired" (every
 CronJob has) or "watched", is repeated when it holds, so that a test waits for the cluster and never for a time.
+The lines "stepped" and "real" pause the clock and let it run again.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from kubesim.kernel.time import format_time
 from kubesim.server.apiserver.flags import Flags
 from kubesim.server.apiserver.process import Process
 from tests.fidelity.recorded_kubelets import RecordedKubelets
-from tests.server.http.as_recorded import leave_etcd_out_of_readyz
+from tests.server.http.as_recorded import catch_up_before_each_request, leave_etcd_out_of_readyz
 
 TIME_SCALE = 10.0
 LOOK_SECONDS = 0.005
@@ -77,6 +78,9 @@ class RecordedProcess(Process):
         if not line:
             loop.remove_reader(sys.stdin.fileno())
             self.app.stop()
+        elif line in ("stepped\n", "real\n"):
+            self.clock.set_mode(line.strip())
+            print(line, end="", flush=True)
         else:
             self._answering = loop.create_task(self._answer(line.strip()))
 
@@ -114,6 +118,7 @@ def main(directory: Path) -> None:
     flags.kubeconfig = str(directory / "kubeconfig")
     flags.token_auth_file = str(directory / "tokens.csv")
     leave_etcd_out_of_readyz()
+    catch_up_before_each_request()
     process = RecordedProcess(flags)
     try:
         asyncio.run(process.run())

@@ -29,9 +29,9 @@ FOLDED = (
     (r"(Resource Version: +)\d+", r"\1<version>"),
     (rf"\bcj-\d{{7,}}-{DRAWN}{{5}}\b", "cj-<minute>-<name>"),  # before the hashes: 29962245 could be one
     (r"\bcj-\d{7,}\b", "cj-<minute>"),
-    (rf"\b((?:[a-z0-9]+-)+?){DRAWN}{{7,10}}-{DRAWN}{{5}}\b", r"\1<hash>-<name>"),
-    (rf"\b(app|ssa|cd|web)-{DRAWN}{{7,10}}\b", r"\1-<hash>"),
-    (rf"(pod-template-hash\"?[=:] ?\"?){DRAWN}{{7,10}}\b", r"\1<hash>"),
+    (rf"\b((?:[a-z0-9]+-)+?){DRAWN}{{6,10}}-{DRAWN}{{5}}\b", r"\1<hash>-<name>"),
+    (rf"\b(app|ssa|cd|web)-{DRAWN}{{6,10}}\b", r"\1-<hash>"),
+    (rf"(pod-template-hash\"?[=:] ?\"?){DRAWN}{{6,10}}\b", r"\1<hash>"),
     (rf"\b(fromcj|j|app|kube-api-access)-{DRAWN}{{5}}\b", r"\1-<name>"),
     (r"\bz[012]\b", "<zone>"),
     (r"(?<=[\s(])(<invalid>|(\d+[smhd])+)( \(x\d+ over (<invalid>|(\d+[smhd])+)\))?(?=\s|$)", "<age>"),

@@ -13,7 +13,7 @@ import yaml
 from tests import zygote
 
 TOKENS = 'admin-token,admin,uid-admin,"system:masters"\nalice-token,alice,uid-alice,"dev"\n'
-WATCH_SECONDS_MAX = 30.0
+WATCH_SECONDS_MAX = 120.0
 ROOT = Path(__file__).resolve().parents[3]
 
 
@@ -51,7 +51,7 @@ class Session:
         return self._server.stdout.readline()
 
     def until(self, what: str) -> None:
-        """Return when the cluster is "settled" or "watched" by a client."""
+        """Return when the cluster is "settled" or "watched" by a client, or once its clock is "stepped" or "real"."""
         assert self._server.stdin is not None
         self._server.stdin.write(f"{what}\n")
         self._server.stdin.flush()

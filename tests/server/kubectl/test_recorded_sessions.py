@@ -63,7 +63,11 @@ class Player:
         if OF_A_CRONJOB.search(command["stdout"]):  # the session was recorded in more than a minute, and is played in less
             self.session.until("fired")
         self.session.until("settled")
+        if rest[0] == "autoscale":  # the next command shows the HPA before its first sync, which is due after 15 s
+            self.session.until("stepped")
         done = self.session.run(args, command["stdin"])
+        if rest[0] != "autoscale":
+            self.session.until("real")
         if command.get("note") == NAMES_FOLLOW:
             self._names[command["stdout"]] = done.stdout
         return done

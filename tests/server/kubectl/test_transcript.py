@@ -12,7 +12,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,6 +26,7 @@ from tests.server.test_process import Served
 HERE = Path(__file__).parent
 PAGE = HERE / "transcript.txt"
 STATUS = re.compile(r"\[(\d+)\]\n\Z")
+LOOK_SECONDS = 0.05
 
 pytestmark = pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
 
@@ -55,6 +58,31 @@ def run(line: str, directory: Path) -> str:
     return f"{text}\n[{done.returncode}]" if done.returncode else text
 
 
+def play(line: str, directory: Path, served: Served) -> str:
+    """Like ``run``, with the cluster's clock set so that the output does not depend on how fast kubectl is."""
+    served.connection.close()  # it may have been idle for too long
+    if "--watch" in line:
+        return run_watch(line, directory, served)
+    if "autoscale " in line:  # the next command shows the HPA before its first sync, which is due after 15 s
+        assert served.ask("POST", "/kubesim/time", {"time": "stepped"})[0] == 200
+    output = run(line, directory)
+    if "get horizontalpodautoscaler" in line:
+        assert served.ask("POST", "/kubesim/time", {"time": "real"})[0] == 200
+    return output
+
+
+def run_watch(line: str, directory: Path, served: Served) -> str:
+    """Run a command that watches, until the server ends the watch after its half an hour."""
+    while served.watch_count():  # of an earlier command
+        time.sleep(LOOK_SECONDS)
+    with ThreadPoolExecutor(1) as pool:
+        output = pool.submit(run, line, directory)
+        while not (served.watch_count() or output.done()):
+            time.sleep(LOOK_SECONDS)
+        assert served.ask("POST", "/kubesim/advance", {"duration": "30m"})[0] == 200
+        return output.result()
+
+
 def serve(directory: Path) -> Served:
     """A cluster of three nodes, ten times faster than the clock."""
     return Served(directory, "--nodes", "3", "--time-scale", "10", "--kubeconfig", str(directory / "kubeconfig"))
@@ -64,7 +92,7 @@ def test_the_commands_print_what_the_page_says(tmp_path: Path) -> None:
     served = serve(tmp_path)
     wrong = []
     for step in steps(PAGE.read_text()):
-        found = differences(shlex.split(step.line), step.output, run(step.line, tmp_path))
+        found = differences(shlex.split(step.line), step.output, play(step.line, tmp_path, served))
         if found:
             wrong.append(f"$ {step.line}\n" + "\n".join(found))
     assert served.stop() == 0
@@ -76,7 +104,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         served = serve(Path(name))
         for step in steps(PAGE.read_text()):
-            print(f"$ {step.line}\n{canonical(run(step.line, Path(name)))}\n", flush=True)
+            print(f"$ {step.line}\n{canonical(play(step.line, Path(name), served))}\n", flush=True)
         served.stop()
 
 
