@@ -7,7 +7,10 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.error
 import urllib.request
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +20,9 @@ from tests.zygote import Popen
 ROOT = Path(__file__).resolve().parents[3]
 START_SECONDS_MAX = 60.0
 LOOK_SECONDS = 0.01
+ANSWER_SECONDS_MAX = 60.0
+# For a test that an election would disturb. With the default of a second, a busy machine can cost the leader its place.
+CALM_ELECTION_MS = "4000"
 
 
 def wait_for_port(port: int, log: Path | None = None) -> None:
@@ -28,6 +34,17 @@ def wait_for_port(port: int, log: Path | None = None) -> None:
                 return
         assert time.monotonic() < deadline, f"nobody serves port {port}: {log.read_text() if log else ''}"
         time.sleep(LOOK_SECONDS)
+
+
+def patiently(work: Callable[[], Any]) -> Any:
+    """Do it again until it is not refused: the members may be about to elect a leader."""
+    deadline = time.monotonic() + ANSWER_SECONDS_MAX
+    while True:
+        try:
+            return work()
+        except (urllib.error.URLError, ConnectionError, TimeoutError) as error:
+            assert time.monotonic() < deadline, f"{error}"
+            time.sleep(0.05)
 
 
 class Zygote:
@@ -108,12 +125,21 @@ class Member(Served):
     def post(self, path: str, **message: Any) -> Any:
         """Call the JSON gateway."""
         request = urllib.request.Request(self.url + path, json.dumps(message).encode())
-        with urllib.request.urlopen(request, timeout=15) as answer:
+        with urllib.request.urlopen(request, timeout=ANSWER_SECONDS_MAX) as answer:
             return json.load(answer)
 
     def status(self) -> Any:
         """What the member says of itself."""
         return self.post("/v3/maintenance/status")
+
+
+def start_cluster(members: list[Member]) -> None:
+    """Start the members, and wait until each has served a linearizable read. After 5 s, a member opens its port even without a leader."""
+    for member in members:
+        member.start(members, waits=False)
+    for member in members:
+        member.wait()
+        patiently(partial(member.post, "/v3/kv/range", key="AA=="))
 
 
 class Debian:

@@ -1,17 +1,14 @@
 """Three members as processes: a killed leader is replaced and nothing is lost; members are added, promoted, removed and come back."""
 
-import time
 import urllib.error
 from base64 import b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.server.etcd.members import Member, Zygote
-
-SECONDS_MAX = 60.0
+from tests.server.etcd.members import Member, Zygote, patiently, start_cluster
 
 pytestmark = pytest.mark.waits
 
@@ -19,25 +16,11 @@ pytestmark = pytest.mark.waits
 @pytest.fixture
 def cluster(zygote: Zygote, tmp_path: Path) -> Iterator[list[Member]]:
     members = [Member(zygote, tmp_path, f"n{index}") for index in range(3)]
-    for member in members:
-        member.start(members, waits=False)
-    for member in members:
-        member.wait()
+    start_cluster(members)
     yield members
     for member in members:
         if member.process is not None:
             member.kill()
-
-
-def patiently(work: Callable[[], Any]) -> Any:
-    """Do it again until it is not refused: the members may be about to elect a leader."""
-    deadline = time.monotonic() + SECONDS_MAX
-    while True:
-        try:
-            return work()
-        except (urllib.error.URLError, ConnectionError, TimeoutError) as error:
-            assert time.monotonic() < deadline, f"{error}"
-            time.sleep(0.05)
 
 
 def leader_of(members: list[Member]) -> Member:

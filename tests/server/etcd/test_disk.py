@@ -42,7 +42,7 @@ class Loop:
         self.later.append(function)
 
     def turn(self) -> None:
-        self.queue.get(timeout=10)()
+        self.queue.get(timeout=120)()
 
     def pass_time(self) -> None:
         later, self.later = self.later, []

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from tests.ports import free_port
-from tests.server.etcd.members import Member, Zygote
+from tests.server.etcd.members import CALM_ELECTION_MS, Member, Zygote, start_cluster
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("etcd") and shutil.which("etcdctl")), reason="etcd-server and etcd-client of Debian are not installed"
@@ -113,6 +113,7 @@ class Real:
             command = ["etcd", "--name", f"n{index}", "--data-dir", str(folder / f"n{index}"), "--initial-cluster", cluster]
             command += ["--listen-client-urls", client, "--advertise-client-urls", client, "--unsafe-no-fsync"]
             command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--log-level", "error", "--bcrypt-cost", "4"]
+            command += ["--election-timeout", CALM_ELECTION_MS] if count > 1 else []
             with (folder / f"n{index}.log").open("wb") as log:
                 self.processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
 
@@ -439,27 +440,25 @@ CLUSTER_SESSION = (
     "move-leader {leader} --endpoints={at-follower}",
     "move-leader 99",
     "put m/a 2 --endpoints={at-third}",
-    "+member add n3 --learner --peer-urls=http://127.0.0.1:9>new:Member +(\\w+) added",
-    "member add n4 --learner --peer-urls=http://127.0.0.1:10",
-    "member add n3 --peer-urls=http://127.0.0.1:9",
-    "member promote {new}",
-    "member update {new} --peer-urls=http://127.0.0.1:11",
-    "member remove {new}",
-    "member remove {new}",
+    # One member gets all of these. Each allows a change only once its own connections are 5 s old, and judges it by its own list.
+    "+member add n3 --learner --peer-urls=http://127.0.0.1:9 --endpoints={at-follower}>new:Member +(\\w+) added",
+    "member add n4 --learner --peer-urls=http://127.0.0.1:10 --endpoints={at-follower}",
+    "member add n3 --peer-urls=http://127.0.0.1:9 --endpoints={at-follower}",
+    "member promote {new} --endpoints={at-follower}",
+    "member update {new} --peer-urls=http://127.0.0.1:11 --endpoints={at-follower}",
+    "member remove {new} --endpoints={at-follower}",
+    "member remove {new} --endpoints={at-follower}",
     "get m/ --prefix --endpoints={at-third} --consistency=s",
 )
 
 
 def test_a_cluster_says_the_same(zygote: Zygote, tmp_path: Path) -> None:
     """Leadership moves and members come and go, on three members of each kind. A step with + waits for them to know one another."""
-    ours = [Member(zygote, tmp_path, f"n{index}", unsafe_no_fsync="true") for index in range(3)]
+    ours = [Member(zygote, tmp_path, f"n{index}", unsafe_no_fsync="true", election_timeout=CALM_ELECTION_MS) for index in range(3)]
     (tmp_path / "real").mkdir()
     real = Real(tmp_path / "real", 3)
     try:
-        for member in ours:
-            member.start(ours, waits=False)
-        for member in ours:
-            member.wait()
+        start_cluster(ours)
         real.wait()
         sides = [of_cluster(real.clients, tmp_path), of_cluster([member.url for member in ours], tmp_path)]
         for command in CLUSTER_SESSION:

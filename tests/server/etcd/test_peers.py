@@ -45,6 +45,10 @@ def between(test: Callable[[Side, Side], Awaitable[None]], *clusters: int) -> No
         try:
             await test(*sides)
         finally:
+            for side in sides:
+                side.peers.close()
+            for _ in range(10):  # asyncio accepts a connection in several turns, and leaks it if the server closes in between
+                await asyncio.sleep(0)
             for side, server in zip(sides, servers, strict=True):
                 server.close()
                 side.peers.close()

@@ -4,6 +4,7 @@ import json
 import urllib.request
 from base64 import b64decode, b64encode
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ from click.testing import CliRunner
 
 from kubesim.cli.etcd import etcd
 from kubesim.etcd.snapshot_file import blob_of
-from tests.server.etcd.members import Member
+from tests.server.etcd.members import Member, patiently, start_cluster
 
 Make = Callable[..., Member]
 
@@ -80,12 +81,9 @@ def test_one_member_and_three_go_on_from_a_file(saved: Path, make_member: Make) 
     cluster = [make_member(f"n{number}") for number in range(3)]
     for member in cluster:
         assert restore(saved, member, cluster).exit_code == 0
-    for member in cluster:
-        member.start(cluster, waits=False)
-    for member in cluster:
-        member.wait()
-    assert [content(member) for member in cluster] == [before] * 3
-    put = cluster[1].post("/v3/kv/put", key=text("a"))
+    start_cluster(cluster)
+    assert [patiently(partial(content, member)) for member in cluster] == [before] * 3
+    put = patiently(partial(cluster[1].post, "/v3/kv/put", key=text("a")))
     assert int(put["header"]["revision"]) == 10
     assert len(cluster[0].post("/v3/cluster/member/list")["members"]) == 3
 

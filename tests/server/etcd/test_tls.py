@@ -8,6 +8,7 @@ import urllib.error
 import urllib.request
 from base64 import b64encode
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ import pytest
 
 from kubesim.etcd.wire.codec import decode, encode
 from kubesim.etcd.wire.schema import MESSAGES
-from tests.server.etcd.members import Member
+from tests.server.etcd.members import Member, patiently, start_cluster
 
 pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
 
@@ -103,11 +104,8 @@ def test_members_talk_in_secret(make_member: Make, certificates: Path) -> None:
     members = [make_member(f"n{index}", **flags_of(certificates, "peer_")) for index in range(3)]
     for member in members:
         member.peer_url = member.peer_url.replace("http:", "https:")
+    start_cluster(members)
+    revision = patiently(partial(members[0].post, "/v3/kv/put", key=encoded("k"), value=encoded("v")))["header"]["revision"]
     for member in members:
-        member.start(members, waits=False)
-    for member in members:
-        member.wait()
-    revision = members[0].post("/v3/kv/put", key=encoded("k"), value=encoded("v"))["header"]["revision"]
-    for member in members:
-        answer = member.post("/v3/kv/range", key=encoded("k"))
+        answer = patiently(partial(member.post, "/v3/kv/range", key=encoded("k")))
         assert (answer["kvs"][0]["value"], answer["kvs"][0]["mod_revision"]) == (encoded("v"), revision)

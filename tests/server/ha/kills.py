@@ -22,7 +22,7 @@ import yaml
 from kubesim.api.errors import ApiError
 from kubesim.server.http_client import Client
 from tests.ports import free_port
-from tests.server.etcd.members import Member, Served, Zygote, wait_for_port
+from tests.server.etcd.members import Member, Served, Zygote, start_cluster, wait_for_port
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 WRITERS = 4
@@ -92,10 +92,7 @@ def world(folder: Path, *flags: str) -> Iterator[World]:
     proxy: subprocess.Popen[bytes] | None = None
     try:
         members = [Member(zygote, folder, f"etcd-{index}") for index in range(3)]
-        for member in members:
-            member.start(members, waits=False)
-        for member in members:
-            member.wait()
+        start_cluster(members)
         etcd = ",".join(member.url for member in members)
         servers = [ApiServerProcess(zygote, folder, f"apiserver-{number}", etcd, "--components", "apiserver", *flags) for number in (1, 2)]
         for server in servers:  # one after the other: the first makes the certificates

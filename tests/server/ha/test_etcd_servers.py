@@ -19,8 +19,7 @@ from kubesim.server.apiserver.storage.remote import changes_of, records_of
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 from kubesim.server.http_client import Client
 from kubesim.testing import builders
-from tests.ports import free_port
-from tests.server.etcd.members import Member, Zygote
+from tests.server.etcd.members import Debian, Member, Zygote, patiently
 from tests.server.ha.kills import MAPS, ApiServerProcess
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
@@ -32,13 +31,12 @@ def debian_etcd(tmp_path: Path) -> Iterator[str]:
     """A real etcd; its address."""
     if not shutil.which("etcd"):
         pytest.skip("Debian's etcd is not installed (tools/debian_packages.sh)")
-    client, peer = f"http://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
-    command = ["etcd", "--data-dir", str(tmp_path / "etcd"), "--listen-client-urls", client, "--advertise-client-urls", client]
-    command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", f"default={peer}"]
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    yield client
-    process.kill()
-    process.wait()
+    etcd = Debian(tmp_path).start()
+    try:
+        patiently(etcd.status)  # an apiserver waits only 10 s for its etcd
+        yield etcd.url
+    finally:
+        etcd.kill()
 
 
 @pytest.fixture

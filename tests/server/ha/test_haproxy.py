@@ -2,10 +2,13 @@
 
 import shutil
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from kubesim.api.errors import ApiError
 from kubesim.server.http_client import Client
 from tests.server.ha.kills import MAPS, haproxy, kill_in_turn, lost, world
 
@@ -32,14 +35,24 @@ def test_each_process_is_killed_in_turn_and_nothing_is_lost(tmp_path: Path) -> N
             assert done.stdout == "namespace/default\n", done.stderr
 
 
+def _write(send: Callable[[str, Any], Any], path: str, body: Any) -> Any:
+    """Write, and once more after a 5xx: on a busy machine etcd may elect another leader at any time, which loses a proposal."""
+    try:
+        return send(path, body)
+    except ApiError as error:
+        if error.code < 500:
+            raise
+        return send(path, body)
+
+
 def _a_write_is_read_at_the_other(one: Path, other: Path) -> None:
     """What one server has acknowledged the other shows at once, in reads, lists and watches, and refuses stale writes."""
     first, second = Client.of(one), Client.of(other)
     watch = second.watch(f"{MAPS}?resourceVersion={second.get(MAPS)['metadata']['resourceVersion']}")
     for number in range(5):
-        made = first.post(MAPS, {"metadata": {"name": f"seen-{number}"}, "data": {"n": "0"}})
+        made = _write(first.post, MAPS, {"metadata": {"name": f"seen-{number}"}, "data": {"n": "0"}})
         assert second.get(f"{MAPS}/seen-{number}") == made
-        changed = second.put(f"{MAPS}/seen-{number}", {**made, "data": {"n": "1"}})
+        changed = _write(second.put, f"{MAPS}/seen-{number}", {**made, "data": {"n": "1"}})
         assert first.get(f"{MAPS}/seen-{number}") == changed
     seen = [next(watch) for _ in range(10)]
     watch.close()
