@@ -1,6 +1,7 @@
 """The application without a socket: a kernel at rest behind it, and a client that speaks ASGI. No clock runs."""
 
 import asyncio
+import selectors
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -41,6 +42,27 @@ class Reply(NamedTuple):
         return self.headers["content-type"][0]
 
 
+class SkippingSelector(selectors.DefaultSelector):
+    """Counts the seconds for which its loop would sleep, and does not sleep."""
+
+    seconds = 0.0
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        self.seconds += timeout or 0
+        return super().select(timeout and 0)
+
+
+class SkippingLoop(asyncio.SelectorEventLoop):
+    """An event loop whose time passes only while it has nothing to do. A watch then never times out before it has sent its events."""
+
+    def __init__(self) -> None:
+        self._skipping = SkippingSelector()
+        super().__init__(self._skipping)
+
+    def time(self) -> float:
+        return self._skipping.seconds
+
+
 class Door:
     """An apiserver behind its application."""
 
@@ -68,7 +90,8 @@ class Door:
             given["content-length"] = str(len(raw))
         if user is not None:
             given["authorization"] = f"Bearer {user}-token"
-        return asyncio.run(self._ask(method, path, raw, given))
+        with asyncio.Runner(loop_factory=SkippingLoop if "timeoutSeconds=" in path else None) as runner:
+            return runner.run(self._ask(method, path, raw, given))
 
     def watch(self, path: str, accept: str = "application/json") -> Reply:
         """Open a watch and go away when its first bytes have come."""

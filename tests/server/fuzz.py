@@ -123,7 +123,7 @@ def run(served: Served, document: dict[str, Any], seed: int, examples: int, phas
             "--seed", str(seed), "--no-shrink", "--suppress-health-check", "all", "--warnings", "off",
             "--request-timeout", str(REQUEST_SECONDS_MAX),
         ]  # fmt: skip
-        environment = {**os.environ, "SCHEMATHESIS_HOOKS": "tests.server.fuzz", "PYTHONPATH": str(ROOT)}
+        environment = {**os.environ, "SCHEMATHESIS_HOOKS": "tests.server.fuzz", "PYTHONPATH": str(ROOT), "PYTHONHASHSEED": str(seed)}
         return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
 
 

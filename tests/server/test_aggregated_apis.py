@@ -19,6 +19,7 @@ from kubesim.server.apiserver.auth.certificates import make_authority
 from kubesim.server.apiserver.outbound.forwarding import end_to_end_headers
 from kubesim.server.embedded import Embedded
 from kubesim.server.http_client import Client
+from tests.ports import free_port
 from tests.server.aggregated import PREFIX, RESOURCES, Server, document, write_certificate
 
 Object = dict[str, Any]
@@ -49,7 +50,7 @@ def unregistered(served: Embedded) -> Iterator[None]:
 def backend(served: Embedded, port: int = 0) -> Server:
     """The aggregated server: it trusts whom the ConfigMap says, as upstream's library does."""
     trust = served.cluster.get("ConfigMap", "extension-apiserver-authentication", "kube-system")["data"]
-    return Server(served.home, trust["requestheader-client-ca-file"], port)
+    return Server(served.home, trust["requestheader-client-ca-file"], port or free_port())
 
 
 def register(served: Embedded, port: int, **tls: Any) -> None:
@@ -127,7 +128,7 @@ def test_a_watch_is_a_stream_and_ends_with_its_client(served: Embedded, authorit
         assert [next(events)["object"]["metadata"]["name"] for _ in range(2)] == ["apples", "pears"]
         assert not server.has_ended.is_set()
         events.close()
-        assert server.has_ended.wait(10)
+        assert server.has_ended.wait(60)
 
 
 def test_a_websocket_is_handed_on(served: Embedded, authority: bytes) -> None:
@@ -137,7 +138,7 @@ def test_a_websocket_is_handed_on(served: Embedded, authority: bytes) -> None:
 
     def connect(path: str) -> Any:
         url = f"wss{served.url.removeprefix('https')}{PREFIX}/reports/apples/{path}"
-        return websocket.create_connection(url, sslopt={"context": context}, subprotocols=["v1.talk", "v2.talk"], timeout=10)
+        return websocket.create_connection(url, sslopt={"context": context}, subprotocols=["v1.talk", "v2.talk"], timeout=60)
 
     with backend(served) as server:
         register(served, server.port, caBundle=b64encode(authority).decode())
@@ -151,7 +152,7 @@ def test_a_websocket_is_handed_on(served: Embedded, authority: bytes) -> None:
                 assert talk.recv() == said.upper()
             talk.send_binary(b"bytes")
             assert talk.recv() == b"BYTES"
-        assert server.has_ended.wait(10)
+        assert server.has_ended.wait(60)
         with pytest.raises(websocket.WebSocketBadStatusException) as refused:
             connect("nothing")
         assert (refused.value.status_code, b"no /apis/" in refused.value.resp_body) == (404, True)

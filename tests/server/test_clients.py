@@ -14,12 +14,14 @@ import pytest
 from tests.server.test_process import Served
 
 POD = {"containers": [{"name": "main", "image": "nginx:1.27"}]}
+TIME_SCALE = 20
+WATCH_SECONDS = 90 * TIME_SCALE  # a watch ends by the cluster's clock
 
 
 @pytest.fixture(scope="module")
 def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     """A cluster of two nodes, twenty times as fast as the clock."""
-    cluster = Served(tmp_path_factory.mktemp("served"), "--nodes", "2", "--time-scale", "20")
+    cluster = Served(tmp_path_factory.mktemp("served"), "--nodes", "2", "--time-scale", str(TIME_SCALE))
     yield cluster
     cluster.stop()
 
@@ -43,7 +45,7 @@ def test_the_official_client_creates_watches_patches_and_deletes(served: Served,
     apps.create_namespaced_deployment("default", body)
     running = set()
     watch = kubernetes.watch.Watch()
-    for event in watch.stream(core.list_namespaced_pod, "default", label_selector="app=web", timeout_seconds=60):
+    for event in watch.stream(core.list_namespaced_pod, "default", label_selector="app=web", timeout_seconds=WATCH_SECONDS):
         if event["object"].status.phase == "Running":
             running.add(event["object"].metadata.name)
         if len(running) == 2:
@@ -56,19 +58,20 @@ def test_the_official_client_creates_watches_patches_and_deletes(served: Served,
     assert refused.value.status == 404
     apps.delete_namespaced_deployment("web", "default", propagation_policy="Foreground")
     # From a version before the deletion: it may be over when the watch begins.
-    since = {"resource_version": patched.metadata.resource_version, "timeout_seconds": 60}
+    since = {"resource_version": patched.metadata.resource_version, "timeout_seconds": WATCH_SECONDS}
     with closing(kubernetes.watch.Watch().stream(apps.list_namespaced_deployment, "default", **since)) as events:
         assert any(event["type"] == "DELETED" for event in events)  # not read to its end, and `refused` keeps what this frame has
     assert core.list_namespaced_pod("default", label_selector="app=web").items == []
     api.close()
 
 
-def test_one_of_two_is_elected(served: Served, kubeconfig: Path) -> None:
+def test_one_of_two_is_elected(served: Served, kubeconfig: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kubernetes = pytest.importorskip("kubernetes")
     pytest.importorskip("kubernetes.leaderelection.resourcelock.leaselock", reason="this version of the client has no LeaseLock")
     from kubernetes.leaderelection import electionconfig, leaderelection
     from kubernetes.leaderelection.resourcelock.leaselock import LeaseLock
 
+    monkeypatch.setattr(kubernetes.client.Configuration, "_default", None)  # the next line sets it for the whole process
     kubernetes.config.load_kube_config(str(kubeconfig))
     leads, follows = threading.Event(), threading.Event()
 
@@ -181,6 +184,6 @@ def test_an_operator_reconciles(served: Served, kubeconfig: Path, monkeypatch: p
 def _wait_for(kubernetes: Any, core: Any, text: str) -> None:
     """Watch until the kiosk's sign says this."""
     stream = kubernetes.watch.Watch().stream(
-        core.list_namespaced_config_map, "default", field_selector="metadata.name=kiosk", timeout_seconds=60
+        core.list_namespaced_config_map, "default", field_selector="metadata.name=kiosk", timeout_seconds=WATCH_SECONDS
     )
     assert any((event["object"].metadata.annotations or {}).get("shop") == text for event in stream), text

@@ -19,6 +19,7 @@ def test_no_answer_is_a_fault_of_the_server(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
     assert "passed" in done.stdout
 
+    served.connection.close()  # the server ends a connection that has been idle for three minutes
     fault = {"kind": "internal-error", "verb": "get", "resource": "configmaps"}
     assert served.ask("POST", "/kubesim/faults", fault)[0] == 201  # a server that does fail is found out
     one = {**document, "paths": {PATH: {"get": document["paths"][PATH]["get"]}}}

@@ -22,6 +22,7 @@ Last line: 'N passed, M failed', in lines at the level exact; exit status 1 if a
 """
 
 import argparse
+import contextlib
 import gzip
 import json
 import os
@@ -65,9 +66,12 @@ def profile_of(path):
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """A port that the system hands out to nobody before the server binds it. Checkers that run side by side begin at different ones."""
+    for port in range(15000 + os.getpid() % 16000, 32000):
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise SystemExit("no port is free")
 
 
 def start(template, port, tokens, flags):
