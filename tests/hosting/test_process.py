@@ -1,6 +1,7 @@
 """A function on a bare kernel: its clocks, its threads, and how it ends."""
 
 import asyncio
+import ctypes
 import datetime
 import gc
 import os
@@ -20,6 +21,7 @@ import pytest
 
 from kubesim.hosting.threads import Killed, ProcessError, Processes, running, wait, wait_async, wait_until
 from kubesim.hosting.threads.current import outside_process
+from kubesim.hosting.threads.runtime import EXIT_SECONDS
 from kubesim.kernel import EPOCH_NS, HOUR, SECOND, Kernel
 from tests.hosting.hangs import TIMEOUT_SECONDS, time_out_when
 
@@ -247,6 +249,25 @@ def test_a_function_whose_assertion_fails_in_a_slow_turn_is_not_interrupted_as_i
     monkeypatch.setattr("kubesim.hosting.threads.runtime.EXIT_SECONDS", TIMEOUT_SECONDS)
     with pytest.raises(AssertionError, match="planted"):
         processes.spawn(main).join()
+    assert log == ["unwound"]
+
+
+@pytest.mark.slow
+def test_a_stall_of_the_interpreter_does_not_use_up_the_real_time_in_which_a_killed_function_must_unwind(processes):
+    def function():
+        try:
+            sleep(100)
+        finally:
+            libc.usleep(int(1.1e6 * EXIT_SECONDS))
+            with outside_process():
+                sleep(0.01)  # an interrupt would land here
+            log.append("unwound")
+
+    log = []
+    libc = ctypes.PyDLL(None)  # its calls keep the GIL
+    process = processes.spawn(function)
+    run_for(processes, 1)
+    process.kill()
     assert log == ["unwound"]
 
 

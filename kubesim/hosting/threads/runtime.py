@@ -35,6 +35,7 @@ from kubesim.kernel.loop import Kernel
 # servers run concurrently with it.
 ASSUME_BLOCKED_SECONDS = 0.25
 EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
+EXIT_SLICES = 20
 DEFAULT_POOL_SIZE_MIN = 5  # by default, a ``ThreadPoolExecutor`` has four more threads than the machine has processors
 
 
@@ -320,7 +321,7 @@ class Runtime:
                 self._leave_behind(thread, is_parked=False)
                 return
         if thread.is_running and thread.real_wait is None:  # the process died in this turn; ``unwind`` would interrupt its clean-up at once
-            self._wait(thread, EXIT_SECONDS)
+            self._wait_for_exit(thread)
 
     def _leave_behind(self, thread: ProcessThread, is_parked: bool) -> None:
         thread.is_left_behind = True
@@ -425,14 +426,20 @@ class Runtime:
         """End one thread of a killed process: resume it so that it can exit, and interrupt it if it does not."""
         if not thread.is_running and not thread.is_finished:
             thread.resume()
-            self._wait(thread, EXIT_SECONDS)
+            self._wait_for_exit(thread)
         if thread.is_running:
             interrupt(thread.thread)
-            self._wait(thread, EXIT_SECONDS)
+            self._wait_for_exit(thread)
         if thread.is_running:  # it is blocked in C code, and ends when that returns
             self.threads.remove(thread)
         elif thread.is_finished:
             self._reap(thread)
+
+    def _wait_for_exit(self, thread: ProcessThread) -> None:
+        """Wait for a thread that unwinds. A stall of the interpreter, however long, uses up only one slice of ``EXIT_SECONDS``."""
+        for _ in range(EXIT_SLICES):
+            if thread.is_running:
+                self._wait(thread, EXIT_SECONDS / EXIT_SLICES)
 
 
 @contextmanager
