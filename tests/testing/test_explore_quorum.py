@@ -6,6 +6,7 @@ import threading
 import time
 from contextlib import suppress
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,6 +18,7 @@ from kubesim.testing.quorum_exploration.run import Run, Setup
 from kubesim.testing.quorum_exploration.run_checker import RunChecker
 from kubesim.testing.search.selection import Selection
 from tests.hosting.hangs import TIMEOUT_SECONDS
+from tests.ports import free_port
 from tests.quorum.test_aimed_faults import Gateway, encoded
 
 pytestmark = pytest.mark.slow
@@ -331,7 +333,18 @@ def test_a_program_that_spins_is_a_finding():
         explore_quorum(scenario, faults="compaction:put")
 
 
-def test_ports_ascend_with_the_members_and_do_not_make_runs_differ():
+@pytest.fixture
+def reserved_ports(monkeypatch):
+    """Give the members ports that no other test's socket takes between two runs."""
+    from kubesim.server.etcd.simulated import endpoints
+
+    monkeypatch.setattr(endpoints, "socket", SimpleNamespace(create_server=lambda _: socket.create_server(("127.0.0.1", free_port()))))
+    endpoints._lasting_ports.cache_clear()
+    yield
+    endpoints._lasting_ports.cache_clear()
+
+
+def test_ports_ascend_with_the_members_and_do_not_make_runs_differ(reserved_ports):
     seen = []
 
     def scenario(quorum):
