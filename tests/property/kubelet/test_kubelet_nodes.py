@@ -1,7 +1,7 @@
 """Nodes and Pods under random schedules: the rules N1 to N5 hold at every instant, and quiet brings the desired state.
 
 N1 phases move forward (but for a Pod that is initialised again), terminal ones stay, restart counts grow. N2 a kubelet deletes a Pod
-only when nothing of it runs, and no container is killed before its grace period is over. N3 a node never runs more than it has. N4 a Pod
+only when nothing of it runs, and no container is killed before its grace period is over. N3 a node never admits more than it has. N4 a Pod
 runs on the node that it is bound to and nowhere else. N5 a node that is cut off runs on. And: no address is in use twice.
 """
 
@@ -201,7 +201,9 @@ class Nodes(RuleBasedStateMachine):
             assert len(active) == agent.resources.pods_used <= 5, "N3"
             for worker in agent.workers.values():
                 assert worker.pod["spec"]["nodeName"] == agent.name, "N4"
-                if any(each.status == RUNNING for each in worker.state.containers):
+                if worker.state.gone:  # as upstream's GetActivePods, admission ignores it while its containers stop
+                    assert worker.allocated is None and worker.state.terminating, "N3: a Pod that has left the API is admitted"
+                elif any(each.status == RUNNING for each in worker.state.containers):
                     assert worker.allocated is not None, "N3: a refused Pod runs"
             addresses += agent.network.in_use.values()
         assert len(addresses) == len(set(addresses)), "an address is in use twice"
