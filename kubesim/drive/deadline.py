@@ -11,6 +11,8 @@ from kubesim.kernel.time import SECOND
 
 GRACE_SECONDS = 5  # work that begins shortly before a deadline may take this long
 REPEAT_SECONDS = 1  # in case the interrupted code swallows the exception
+START_POLL_SECONDS = 0.01
+START_POLLS_MAX = 500  # a thread that has failed to start may be listed for ever
 
 
 class TimeIsUp(BaseException):
@@ -42,19 +44,28 @@ class Deadline:
 
         def watch(seconds: float) -> None:
             while not has_ended.wait(min(seconds, threading.TIMEOUT_MAX)):
+                _wait_for_starting_threads(has_ended)
                 with lock:
                     if not has_ended.is_set():
                         ctypes.pythonapi.PyThreadState_SetAsyncExc(thread_id, ctypes.py_object(TimeIsUp))
                 seconds = REPEAT_SECONDS
 
         watcher = threading.Thread(target=watch, args=[max(self._end_seconds - time.monotonic(), GRACE_SECONDS)], daemon=True)
-        watcher.start()
         try:
+            watcher.start()  # after a stall, the interrupt may come before this returns
             yield
         finally:
             with lock:
                 has_ended.set()
             watcher.join()
+
+
+def _wait_for_starting_threads(has_ended: threading.Event) -> None:
+    """On Python 3.11, a new thread briefly has its creator's ident. It would get the interrupt, and ``Thread.start`` would never return."""
+    for _ in range(START_POLLS_MAX):
+        is_starting = any(each.ident is None for each in threading.enumerate())
+        if not is_starting or has_ended.wait(START_POLL_SECONDS):
+            return
 
 
 def deadline_after(field: str, span: Duration | None) -> Deadline:
