@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from multiprocessing.pool import ThreadPool
 from time import monotonic, sleep
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -432,6 +432,25 @@ def test_timed_attempts_at_a_lock_from_outside_take_only_real_time(processes, re
     assert poller.join() == 100
     assert real_waits.seconds == 10 * 50
     assert not poller.caveats()
+
+
+def test_a_timed_attempt_at_an_unhashable_subclass_of_rlock_fails(processes, real_waits):
+    class Unhashable(type(threading.RLock())):
+        __hash__ = None
+
+    lock = Unhashable()
+    with held_by_real_thread(lock):
+        assert processes.spawn(lambda: lock.acquire(timeout=50), timeout=TIMEOUT_SECONDS).join() is False
+
+
+@pytest.mark.parametrize("fake", [object(), set()], ids=["without weak references", "unhashable"])
+def test_a_mock_of_rlock_may_return_anything(processes, fake):
+    def new_lock():
+        return threading.RLock()
+
+    process = processes.spawn(new_lock)
+    with patch("threading.RLock", return_value=fake):
+        assert process.join() is fake
 
 
 @each_lock_type

@@ -3,6 +3,7 @@
 A *hold* lasts until the lock's next release. Once it has cost a process its ``timeout``, all waits for it are in virtual time.
 """
 
+import _thread
 import threading
 import weakref
 from collections.abc import Callable
@@ -65,8 +66,7 @@ def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
     If a process has made the lock, a spawned function's timeout is virtual, so the attempt goes on. Any other timeout is real, and over.
     """
     runtime = thread.runtime
-    is_made_by_process = lock_hooks.is_made_by_hosted_thread(lock) or weakref.ref(lock) in _hosted_rlocks
-    if not runtime.adopts_threads or not is_made_by_process:
+    if not runtime.adopts_threads or not _is_made_by_process(lock):
         return
     thread.has_waited_too_long = True
     runtime.extend_round(seconds)  # the thread yields next, so it cannot extend the round for ever
@@ -77,9 +77,17 @@ def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
         runtime.stop_waiting_for_holder(thread)
 
 
+def _is_made_by_process(lock: Any) -> bool:
+    """It is not known who has made an instance of a subclass, which need not be hashable."""
+    if type(lock) is _thread.RLock:
+        return weakref.ref(lock) in _hosted_rlocks
+    return type(lock) is _thread.LockType and lock_hooks.is_made_by_hosted_thread(lock)
+
+
 def _new_rlock(thread: ProcessThread, original: Function, *arguments: Any, **options: Any) -> Any:
     lock = original(*arguments, **options)
-    _hosted_rlocks.add(weakref.ref(lock, _hosted_rlocks.discard))
+    if type(lock) is _thread.RLock:  # a test's mock of ``threading.RLock`` may return anything
+        _hosted_rlocks.add(weakref.ref(lock, _hosted_rlocks.discard))
     return lock
 
 
