@@ -57,7 +57,8 @@ class Deadline:
         finally:
             with lock:
                 has_ended.set()
-            watcher.join()
+            if watcher.is_alive():  # Ctrl-C may have cut its start short
+                watcher.join()
 
 
 def _wait_for_starting_threads(has_ended: threading.Event) -> None:

@@ -3,6 +3,7 @@
 import ctypes
 import threading
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -39,3 +40,9 @@ def test_an_interrupt_at_the_start_of_the_block_is_the_last(monkeypatch):
     with pytest.raises(deadline.TimeIsUp), deadline.Deadline(0).interrupting():
         pass
     assert not watchers[0].is_alive()
+
+
+def test_ctrl_c_during_the_start_of_the_watcher_is_not_hidden(monkeypatch):
+    monkeypatch.setattr(threading.Thread, "start", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt), deadline.Deadline(0).interrupting():
+        pass
