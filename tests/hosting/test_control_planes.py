@@ -251,6 +251,21 @@ def test_the_leaders_lease_of_an_idle_cluster_can_be_read_and_written_back(clust
     assert cluster.spawn(write_back).join("1m") == {"seen": "yes"}
 
 
+def test_the_leaders_lease_can_be_written_back_after_its_first_skipped_renewal(cluster):
+    def write_back():
+        leases = kubernetes.client.CoordinationV1Api()
+        for _ in range(50):  # these requests keep the control plane awake, so the last one reads the stored time
+            time.sleep(0.1)
+            lease = leases.read_namespaced_lease("kube-scheduler", "kube-system")
+        time.sleep(60)
+        return lease.spec.renew_time, leases.replace_namespaced_lease("kube-scheduler", "kube-system", lease).spec.renew_time
+
+    cluster.run_for("10m")
+    read, written = cluster.spawn(write_back).join("2m")
+    assert read.microsecond == 0  # the Python client then sends no fraction
+    assert written >= read
+
+
 def test_statuses_and_resources_that_the_front_server_makes_are_those_of_one_control_plane():
     def program():
         from kubernetes.stream import stream

@@ -25,6 +25,7 @@ from kubesim.api.meta import without_keys
 from kubesim.api.views import View, view_of
 from kubesim.apiserver import options as request_options
 from kubesim.apiserver.decoding import decode_patch
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
@@ -158,7 +159,7 @@ class Operations:
             body = bodies.decode_object(call, view.kind if view else resource.kind)
         if view is not None:
             body = view.stored(body)
-        bodies.check_micro_times(resource.kind, call.decoded, old=None)  # checks the format of the fields of type metav1.MicroTime
+        bodies.check_micro_times(resource.kind, call.decoded)  # checks the format of the fields of type metav1.MicroTime
         self.writes.check_content(call, resource.name, lambda: body, old=None)  # the permission checks that depend on the object
         obj = call.run_once(self.server.call, self._request(call, resource, "create", body, options))
         if target.subresource:
@@ -186,7 +187,10 @@ class Operations:
         if view is not None:
             body = view.stored(body)
         old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)  # the stored object, or None
-        bodies.check_micro_times(resource.kind, call.decoded, old)
+        stored = None
+        if resource.name in LAZILY_RENEWED:  # ``old`` may have skipped renewals that were not due yet when the client read the Lease
+            stored = call.run_once(self.server.storage.peek, resource.name, _namespace(resource, target), target.name)
+        bodies.check_micro_times(resource.kind, call.decoded, old, stored)
         if old is None and resource.kind.allow_create_on_update and not target.subresource:
             self.writes.check_create(call, resource.name)
         elif old is not None and takes_whole_object and body.get("kind", old["kind"]) == old["kind"]:

@@ -57,16 +57,17 @@ def decode_object(call: Call, kind: Kind) -> Object:
     return decoding.decode_object(kind, call.body, syntax, validation, call.warn, call.set_decoded)
 
 
-def check_micro_times(kind: Kind, sent: Object | None, old: Object | None) -> None:
+def check_micro_times(kind: Kind, sent: Object | None, *olds: Object | None) -> None:
     """Raise 400 if a MicroTime field of ``sent`` does not have exactly six fractional digits, as upstream does.
 
-    A value that equals the one in the stored object ``old`` is accepted anyway. Simulated times are often whole seconds, which Python
-    clients write back without a fraction.
+    A value is accepted anyway if it equals that in one of ``olds``, the versions of the object that the client may have read. Simulated
+    times are often whole seconds, which Python clients write back without a fraction.
     """
     for path in () if kind.is_custom else MICRO_TIME_FIELDS.get(kind.kind, ()):
-        text, stored = get_in(sent, *path), get_in(old, *path)
+        text = get_in(sent, *path)
+        old_texts = filter(None, (get_in(old, *path) for old in olds))
         # text[19:] is what follows the seconds.
-        if text and not re.match(r"\.\d{6}\D", text[19:]) and not (stored and parse_time(stored) == parse_time(text)):
+        if text and not re.match(r"\.\d{6}\D", text[19:]) and not any(parse_time(each) == parse_time(text) for each in old_texts):
             why = f'parsing time "{text}" as "2006-01-02T15:04:05.000000Z07:00": cannot parse "{text[19:]}" as ".000000"'
             raise bad_request(f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {why}')
 
