@@ -12,7 +12,7 @@ from kubesim.kernel.time import SECOND
 GRACE_SECONDS = 5  # work that begins shortly before a deadline may take this long
 REPEAT_SECONDS = 1  # in case the interrupted code swallows the exception
 START_POLL_SECONDS = 0.01
-START_POLLS_MAX = 500  # a thread that has failed to start may be listed for ever
+START_POLLS_MAX = 500  # a thread whose start was interrupted may stay in ``threading.enumerate`` for ever
 
 
 class TimeIsUp(BaseException):
@@ -62,7 +62,10 @@ class Deadline:
 
 
 def _wait_for_starting_threads(has_ended: threading.Event) -> None:
-    """On Python 3.11, a new thread briefly has its creator's ident. It would get the interrupt, and ``Thread.start`` would never return."""
+    """Wait until no thread is starting, or the block has ended.
+
+    On Python 3.11, a new thread briefly has its creator's ident. It would get the interrupt, and ``Thread.start`` would never return.
+    """
     for _ in range(START_POLLS_MAX):
         is_starting = any(each.ident is None for each in threading.enumerate())
         if not is_starting or has_ended.wait(START_POLL_SECONDS):

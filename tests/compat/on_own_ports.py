@@ -1,6 +1,6 @@
 """Run ``check.py`` with the ports of ``tests/ports.py``.
 
-The checker asks the system for each port, which may hand it out again before the server has bound it.
+``check.py`` itself lets the system choose a port, and releases it. Another test could then get that port before the server binds it.
 """
 
 import sys

@@ -1,4 +1,4 @@
-"""A deadline interrupts only the work inside its block."""
+"""A deadline's watcher thread interrupts only the work inside its block, and ends with that block."""
 
 import ctypes
 import threading
@@ -17,18 +17,23 @@ def no_grace(monkeypatch):
 
 def test_the_interrupt_waits_for_a_thread_that_is_starting(monkeypatch):
     def interrupt(thread_id, error):
-        unseen_counts.append(len(idents))
+        polls_left_at_interrupt.append(len(polled_idents))
         is_interrupted.set()
 
-    idents, unseen_counts, is_interrupted = [1, None, None], [], threading.Event()
-    monkeypatch.setattr(threading, "enumerate", lambda: [SimpleNamespace(ident=idents.pop())] if idents else [])
+    def list_threads():
+        return [SimpleNamespace(ident=polled_idents.pop(0))] if polled_idents else []
+
+    polled_idents = [None, None, 1]  # a thread has no ident while it starts, so this one has started at the third poll
+    polls_left_at_interrupt = []
+    is_interrupted = threading.Event()
+    monkeypatch.setattr(threading, "enumerate", list_threads)
     monkeypatch.setattr(ctypes.pythonapi, "PyThreadState_SetAsyncExc", interrupt)
     with deadline.Deadline(0).interrupting():
         is_interrupted.wait()
-    assert unseen_counts[0] == 0
+    assert polls_left_at_interrupt[0] == 0
 
 
-def test_an_interrupt_at_the_start_of_the_block_is_the_last(monkeypatch):
+def test_the_watcher_ends_if_it_interrupts_its_own_start(monkeypatch):
     def start_and_be_interrupted(thread, start=threading.Thread.start):
         watchers.append(thread)
         start(thread)

@@ -42,7 +42,7 @@ class RealClock(Clock):
         self._anchor = self._kernel.now_ns, start_seconds or real_seconds()  # a moment in the cluster's time and in real time
         self._last_change_seconds = self._last_external_change_seconds = self._last_served_seconds = real_seconds()
         self._last_change_ns = self._kernel.now_ns
-        self._delivered_seconds = self._last_change_seconds  # when the program had reacted to the last change, as by setting a timer
+        self._delivered_seconds = self._last_change_seconds  # by then, the program had seen the last change and set its timers
         self._next_tick_ns = 0  # 0 while the cluster's clock may jump
         self._last_distinct_count = -1  # ``program.traffic.distinct_count`` at the last turn
         self._inspected_change_seconds = 0.0  # the time of the change after which the program's threads were last inspected
@@ -95,7 +95,7 @@ class RealClock(Clock):
         self._last_served_seconds = real_seconds()
         if self._is_delivering:
             self._delivered_seconds = self._last_served_seconds
-        was_patience_over = self._is_patience_over  # only a turn that begins after the patience has seen all timers within it
+        was_patience_over = self._is_patience_over  # read before the turn, so that the turn serves each timer within the patience
         if program.is_alive and (was_patience_over or self._last_distinct_count != program.traffic.distinct_count):
             self.turn()
         is_patience_over = was_patience_over and self._is_patience_over  # the turn may have brought a change
@@ -125,6 +125,7 @@ class RealClock(Clock):
 
     @property
     def _is_delivering(self) -> bool:
+        """Whether the watch events of the last change may still be on their way to the program."""
         return self._kernel.now_ns - self._last_change_ns <= DELIVERY_NS
 
     @property
@@ -135,7 +136,7 @@ class RealClock(Clock):
 
     @property
     def _is_patience_over(self) -> bool:
-        """Whether the patience has passed since the last change. A program that a fault has paused is not waited for."""
+        """Whether the patience has passed since the program saw the last change. A program that a fault has paused is not waited for."""
         program = self._program
         patience = min(program.patience_seconds, FAST_FORWARD_PATIENCE_SECONDS) if self._is_fast_forwarding else program.patience_seconds
         is_paused = program.is_paused and patience < math.inf

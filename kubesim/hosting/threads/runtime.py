@@ -308,7 +308,7 @@ class Runtime:
             if real_seconds() > self._deadline:
                 if thread.real_wait is FOR_HOLDER and self.adopts_threads:
                     self.stop_waiting_for_holder(thread)
-                elif real_seconds() > self._deadline:  # such a wait may have just ended, and extended the round
+                elif real_seconds() > self._deadline:  # check again: a timed ``acquire`` may have just failed and moved the deadline
                     self._park_at_deadline(thread)
                     return
             self.on_real_wait()
@@ -436,7 +436,7 @@ class Runtime:
             self._reap(thread)
 
     def _wait_for_exit(self, thread: ProcessThread) -> None:
-        """Wait for a thread that unwinds. A stall of the interpreter, however long, uses up only one slice of ``EXIT_SECONDS``."""
+        """Wait up to ``EXIT_SECONDS`` for a killed thread to end. The wait is sliced, so that a long stall uses up only one slice."""
         for _ in range(EXIT_SLICES):
             if thread.is_running:
                 self._wait(thread, EXIT_SECONDS / EXIT_SLICES)
@@ -444,7 +444,8 @@ class Runtime:
 
 @contextmanager
 def _without_garbage_collection() -> Iterator[None]:
-    if not gc.isenabled():  # another simulation's thread may be about to enable it, and disabling it after that would last
+    # Another simulation's thread may have disabled it, and enable it at any moment. A ``disable`` after that would never be undone.
+    if not gc.isenabled():
         yield
         return
     gc.disable()

@@ -51,7 +51,7 @@ class ProcessThread:
         needs_server: The thread has blocked on a socket whose simulated server has not seen the request yet.
         loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
         awaited_lock: The lock for which the thread waits in virtual time, if any.
-        has_waited_too_long: Its latest ``acquire`` may wait ``FOR_HOLDER`` no longer, and so goes on in virtual time.
+        has_waited_too_long: Its latest ``acquire`` has used up its real time for a wait ``FOR_HOLDER``, and goes on in virtual time.
         awaited_importer: The thread for whose import of a module it waits, if any.
         semaphores: Those whose ``with`` block it is in.
         awaited_semaphore: The one whose ``with`` block it is about to enter, if any.

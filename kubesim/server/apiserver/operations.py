@@ -188,7 +188,7 @@ class Operations:
             body = view.stored(body)
         old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)  # the stored object, or None
         stored = None
-        if resource.name in LAZILY_RENEWED:  # ``old`` may have skipped renewals that were not due yet when the client read the Lease
+        if resource.name in LAZILY_RENEWED:  # ``old`` includes skipped renewals, which the client's earlier read may have lacked
             stored = call.run_once(self.server.storage.peek, resource.name, _namespace(resource, target), target.name)
         bodies.check_micro_times(resource.kind, call.decoded, old, stored)
         if old is None and resource.kind.allow_create_on_update and not target.subresource:

@@ -17,7 +17,7 @@ from kubesim.forking.child_process import end_with_parent
 SERIAL = "serial"
 WORKERS_MAX = 1024
 IDLE_SECONDS = 10  # after which an idle worker exits
-FEEDER_SECONDS_MAX = 30  # only against a hang
+FEEDER_SECONDS_MAX = 30  # only guards against a hang; see ``_feeder_of``
 CONNECT_SECONDS = 10
 WORKER_WAIT_SECONDS = 120
 ExecutorSpec = Executor | int | str | None
@@ -80,7 +80,7 @@ class LocalPool(Executor):
         for process in list(self._processes.values()):
             feeder = _feeder_of(process)
             process.shutdown(kill_workers=True)
-            if feeder is not None and is_idle:  # one that was sending a task to a killed worker may never end
+            if feeder is not None and is_idle:  # a feeder that was sending a task to a killed worker may never end
                 feeder.join(FEEDER_SECONDS_MAX)
         self._threads.shutdown(cancel_futures=True)
 

@@ -1,6 +1,7 @@
-"""Bounds the real time that processes spend on a lock whose holder is on the real clock, and may itself be waiting for the simulation.
+"""Limits the real time for which simulated processes wait for a lock that a thread on the real clock holds.
 
-A *hold* lasts until the lock's next release. Once it has cost a process its ``timeout``, all waits for it are in virtual time.
+That thread may itself be waiting for the simulation, which stands still during such a wait. A *hold* lasts until the lock's next release.
+It is *overdue* once the waits for it have taken as long as a waiter's ``spawn(timeout=)``. All further waits for it are in virtual time.
 """
 
 import _thread
@@ -21,12 +22,12 @@ _hosted_rlocks: set[weakref.ref[Any]] = set()  # each ``RLock`` that a process h
 
 @dataclass
 class Hold:
-    """What the current hold of a lock has cost.
+    """How long processes have waited for the current hold of a lock.
 
     Attributes:
         lock: Kept alive, so that no other lock gets its id.
         waited_seconds: The real time of all timed attempts that have failed.
-        is_overdue: A process has waited for as long as its ``timeout``.
+        is_overdue: Whether all further waits for this hold are in virtual time.
     """
 
     lock: Any
@@ -34,13 +35,13 @@ class Hold:
     is_overdue: bool = False
 
     def on_release(self, holder: object) -> None:
-        """Begin the next hold."""
+        """Reset the record for the next hold."""
         self.waited_seconds = 0
         self.is_overdue = False
 
 
 def hold_of(lock: Any) -> Hold:
-    """Return the record of a lock, which follows its releases until ``forget_all``."""
+    """Return the record of a lock, and create it if there is none. Each release of the lock resets it."""
     if id(lock) not in _holds:
         hold = _holds[id(lock)] = Hold(lock)
         release_callbacks.setdefault(id(lock), []).append(hold.on_release)
@@ -48,13 +49,13 @@ def hold_of(lock: Any) -> Hold:
 
 
 def is_overdue(lock: Any) -> bool:
-    """Whether the current hold of a lock has cost a process its ``timeout``."""
+    """Whether a process should wait for the current hold of a lock in virtual time at once."""
     hold = _holds.get(id(lock))
     return hold is not None and hold.is_overdue
 
 
 def forget_all() -> None:
-    """Drop the records, since no release is seen without the hooks."""
+    """Drop the records when the lock hooks are removed, since no release would reset them any more."""
     for lock_id in _holds:
         release_callbacks.pop(lock_id, None)
     _holds.clear()
@@ -63,13 +64,14 @@ def forget_all() -> None:
 def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
     """Handle a timed ``acquire`` that has waited for ``seconds`` of real time in vain.
 
-    If a process has made the lock, a spawned function's timeout is virtual, so the attempt goes on. Any other timeout is real, and over.
+    If the caller is a spawned function and a process has made the lock, the attempt goes on, and waits for its timeout in virtual time too.
+    Otherwise this does nothing, and the attempt fails.
     """
     runtime = thread.runtime
     if not runtime.adopts_threads or not _is_made_by_process(lock):
         return
     thread.has_waited_too_long = True
-    runtime.extend_round(seconds)  # the thread yields next, so it cannot extend the round for ever
+    runtime.extend_round(seconds)  # the wait was no hang; the thread yields next, so the round still ends
     hold = hold_of(lock)
     hold.waited_seconds += seconds
     if hold.waited_seconds >= runtime.timeout:
@@ -78,7 +80,7 @@ def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
 
 
 def _is_made_by_process(lock: Any) -> bool:
-    """It is not known who has made an instance of a subclass, which need not be hashable."""
+    """Whether a thread of a process has made the lock. This is false for a subclass, whose instances need not be hashable."""
     if type(lock) is _thread.RLock:
         return weakref.ref(lock) in _hosted_rlocks
     return type(lock) is _thread.LockType and lock_hooks.is_made_by_hosted_thread(lock)
