@@ -28,7 +28,7 @@ def identities(value):
 
 
 @pytest.mark.slow
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=150, deadline=None)
 @given(st.lists(VALUES, max_size=5))
 def test_parts_are_shared_exactly_when_their_json_is_equal(value):
     interned = Interner()(value)

@@ -43,7 +43,7 @@ def make_calls(cluster, calls):
 
 
 @pytest.mark.slow
-@settings(max_examples=15, deadline=None, derandomize=True, phases=[Phase.generate])
+@settings(max_examples=15, deadline=None, phases=[Phase.generate])
 @given(st.sampled_from(["plain", "shuffled", "hosts", "dump"]), CALL_LISTS, CALL_LISTS)
 def test_parent_and_fork_have_equal_digests_under_equal_calls(form, before, after):
     parent = Cluster(3, shuffle_ties=form == "shuffled", control_planes=3 if form == "hosts" else 1)

@@ -61,7 +61,7 @@ def change(engine, number, what, value):
             assert "asks for all devices" in str(error)
 
 
-@settings(max_examples=40, deadline=None, derandomize=True)
+@settings(max_examples=40, deadline=None)
 @given(st.lists(CHANGES, min_size=6, max_size=12))
 def test_cached_verdicts_equal_a_fresh_search(changes):
     probes = [claim(f"probe-{index}", each) for index, each in enumerate(REQUESTS)]

@@ -34,7 +34,7 @@ def outcome(pools, in_use, claims):
 
 
 @pytest.mark.slow
-@settings(max_examples=300, deadline=None, derandomize=True)
+@settings(max_examples=300, deadline=None)
 @given(
     st.lists(DEVICES, min_size=4, max_size=8),
     st.lists(st.tuples(st.lists(REQUESTS, min_size=1, max_size=2), CONSTRAINTS), min_size=1, max_size=2),

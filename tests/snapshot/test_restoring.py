@@ -194,7 +194,7 @@ SPECS = [
 GENERATED = st.tuples(st.sampled_from(WORKLOADS), st.integers(0, 5), st.sampled_from(["100m", "3", "7"]), st.sampled_from(SPECS))
 
 
-@settings(max_examples=20, deadline=None, derandomize=True, phases=[Phase.generate])
+@settings(max_examples=20, deadline=None, phases=[Phase.generate])
 @given(st.integers(2, 4), st.lists(GENERATED, min_size=1, max_size=6), st.sampled_from(list(PARTIAL.values())), st.booleans())
 def test_dump_then_load_of_a_converged_cluster_moves_no_pod(nodes, workloads, kinds, loses_node):
     origin = Cluster(nodes)

@@ -106,7 +106,7 @@ def within_quotas(jobs, quota, borrowing, is_strict):
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None, derandomize=True)
+@settings(max_examples=60, deadline=None)
 @given(traces(), st.permutations("aaabbb"), st.booleans(), st.sampled_from(["kubernetes", "fifo"]))
 def test_quotas_start_jobs_as_their_definition_says(jobs, owners, borrowing, queue):
     jobs = [{**row, "owner": owner} for row, owner in zip(jobs, owners, strict=False)]

@@ -141,7 +141,7 @@ def answers_or_refuses(dropped):
     return all(answer.as_dict()["summary"] for answer in ask_all(cluster, "a"))
 
 
-@settings(max_examples=12, deadline=None, derandomize=True, phases=[Phase.generate])
+@settings(max_examples=12, deadline=None, phases=[Phase.generate])
 @given(st.randoms(use_true_random=True))
 @pytest.mark.slow
 def test_a_dump_without_some_fields_gives_an_answer_or_a_clear_error(draw):

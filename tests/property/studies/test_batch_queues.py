@@ -55,7 +55,7 @@ layouts = st.sampled_from(["pool", "pool", "gangs", "gangs", "filtered"])
 intervals = st.sampled_from([None, None, 3])
 
 
-@settings(max_examples=120, deadline=None, derandomize=True)
+@settings(max_examples=120, deadline=None)
 @given(traces(0), layouts, st.sampled_from(list(KEYS)), st.sampled_from([False, True, "conservative"]), st.booleans(), intervals)
 def test_jobs_end_as_in_the_plain_loop(jobs, layout, name, backfill, blocking, interval):
     key, rank = KEYS[name]
@@ -63,7 +63,7 @@ def test_jobs_end_as_in_the_plain_loop(jobs, layout, name, backfill, blocking, i
     assert replayed(jobs, layout, queue)["ended"] == textbook.ends(jobs, CAPACITY, key, backfill, blocking, interval)
 
 
-@settings(max_examples=60, deadline=None, derandomize=True)
+@settings(max_examples=60, deadline=None)
 @given(traces(1), layouts, st.sampled_from(list(KEYS)), st.sampled_from([0, 2]), intervals)
 def test_jobs_are_suspended_as_in_the_plain_loop(jobs, layout, name, cost, interval):
     key, rank = KEYS[name]
@@ -84,7 +84,7 @@ shaped_jobs = st.fixed_dictionaries({
 NODES = [{"count": 2, "cpu": 4, "memory_gib": 8, "gpu": 2}, {"cpu": 6, "memory_gib": 6, "gpu": 1}]
 
 
-@settings(max_examples=40, deadline=None, derandomize=True)
+@settings(max_examples=40, deadline=None)
 @given(st.lists(shaped_jobs, min_size=6, max_size=14), st.sampled_from(["backfill", "conservative"]))
 def test_no_later_job_delays_the_first_that_waits_on_unequal_nodes(rows, queue):
     rows.sort(key=lambda row: row["arrival"])

@@ -39,7 +39,7 @@ def can_fit(job):
     return 3 * (4 // cpu) + 8 // cpu >= (job["pods"] if job["gang"] else 1)
 
 
-@settings(max_examples=25, deadline=None, derandomize=True)
+@settings(max_examples=25, deadline=None)
 @given(st.lists(jobs, min_size=3, max_size=10), queues, st.sampled_from(["cluster-autoscaler", "karpenter"]), faults, extras)
 def test_every_job_that_the_pools_can_hold_ends(rows, queue, autoscaler, faults, extra):
     options = {"pools": POOLS, "autoscaler": autoscaler, "queue": queue, "faults": faults, **extra}

@@ -59,7 +59,7 @@ def replay_options(policy, name, speed=None, checkpoint=None, quota=None, reboot
     return options | ({"speed": lambda job, placement: SPEEDS[speed](job, len(placement.neighbours))} if speed else {})
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=150, deadline=None)
 @given(st.lists(rows, min_size=4, max_size=10), policies, st.sampled_from(list(KEYS)), conditions, st.sampled_from([0, 0, 1, 1, 1, 2]))
 def test_jobs_end_as_in_the_plain_model(rows, policy, name, given, layout):
     if "backfill" in policy:  # the model's backfilling knows neither Pods on a dead node nor speeds that change within a decision
@@ -92,7 +92,7 @@ HARMLESS = {
 }
 
 
-@settings(max_examples=40, deadline=None, derandomize=True)
+@settings(max_examples=40, deadline=None)
 @given(traces, queues, st.sampled_from(list(HARMLESS)), st.sampled_from([None, "quotas", "borrowing", "plugin", "warm_start"]))
 def test_what_can_change_nothing_leaves_the_schedule_alone(rows, queue, change, extra):
     rows = [*rows, {**rows[0], "name": "last", "arrival": 20}]

@@ -205,7 +205,7 @@ def check_invariants(results, options):
             assert read[name] == pytest.approx(sum(part[name] for part in parts), abs=1e-5)
 
 
-@settings(max_examples=80, deadline=None, derandomize=True)
+@settings(max_examples=80, deadline=None)
 @given(traces, combinations())
 def test_a_replay_keeps_the_invariants(rows, options):
     if results := unless_refused(replay, rows, NODES, **options):
@@ -236,14 +236,14 @@ def test_the_check_of_time_finds_a_wrong_second(column, error):
         check_time(replace(results, jobs=jobs), options)
 
 
-@settings(max_examples=15, deadline=None, derandomize=True)
+@settings(max_examples=15, deadline=None)
 @given(traces, combinations("saturate", "manifests"))
 def test_both_modes_agree(rows, options):
     if direct := unless_refused(kubesim.replay, rows, NODES, mode="direct", **options):
         assert_equal_results(direct, kubesim.replay(rows, NODES, mode="cluster", **options))
 
 
-@settings(max_examples=25, deadline=None, derandomize=True)
+@settings(max_examples=25, deadline=None)
 @given(traces, combinations("policy"), st.sampled_from(["node", "job", "both"]))
 def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, options, decisions):
     if stepped := unless_refused(kubesim.SteppedReplay, rows, NODES, decisions=decisions, **options):
@@ -254,7 +254,7 @@ def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, opti
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning")  # an environment warns of drawn jobs that can never run
-@settings(max_examples=20, deadline=None, derandomize=True)
+@settings(max_examples=20, deadline=None)
 @given(
     traces,
     combinations("policy", "autoscaler", "karpenter", "faults", "saturate"),
@@ -278,7 +278,7 @@ def test_an_episode_of_random_actions_keeps_the_invariants(rows, options, decisi
     check_invariants(env.replay.results(), options)
 
 
-@settings(max_examples=5, deadline=None, derandomize=True)
+@settings(max_examples=5, deadline=None)
 @given(traces, combinations("window", "warm_start"), queues)
 def test_a_comparison_has_the_metrics_of_its_replays(rows, options, other):
     variants = {"one": {"queue": options.pop("queue")}, "other": {"queue": other}}
