@@ -71,4 +71,9 @@ cdef class DirectPublisher(Publisher):
 
     cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name):
         """Record that a Pod was preempted, unless it has ended already."""
-        self.store.end(self.store.log.attempt(victim.uid), PREEMPTED)
+        cdef Attempt attempt
+        try:
+            attempt = self.store.log.attempt(victim.uid)
+        except KeyError:  # the scheduler has seen it end, during a cycle that took time
+            return
+        self.store.end(attempt, PREEMPTED)

@@ -114,6 +114,13 @@ def test_both_modes_give_the_same_results(rows, dropped, pools, options):
     assert_modes_agree(rows, list(pools), **options)
 
 
+def test_a_victim_may_end_during_the_cycle_that_chooses_it():
+    nodes = [{"name": "only", "cpu": 1, "memory_gib": 1}]
+    rows = [{"arrival": 0, "duration": 2, "cpu": 1, "priority": 0}, {"arrival": 2.25, "duration": 1, "cpu": 1, "priority": 100}]
+    results = assert_modes_agree(rows, nodes, scheduler_config=scheduler(cycle_ns=500_000_000))
+    assert results.jobs["state"] == ["Completed", "Completed"]
+
+
 def overloaded(seed):
     """Up to 140 nodes, so that preemption and scoring sample them, under bursts of equal Pods that request more than there is."""
     rng = Random(seed)
