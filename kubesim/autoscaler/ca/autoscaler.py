@@ -254,5 +254,12 @@ class ClusterAutoscaler(Autoscaler):
             return f"{message}. Next, {explanation}"
         groups_by_reason: dict[str, list[str]] = {}
         for name, objections in reasons.items():
-            groups_by_reason.setdefault(", ".join(objections), []).append(name)
+            groups_by_reason.setdefault(_join_objections(objections), []).append(name)
         return "no pool can give it a node: " + "; ".join(f"{list_briefly(names)}: {reason}" for reason, names in groups_by_reason.items())
+
+
+def _join_objections(objections: list[str]) -> str:
+    """List extended resources, whose names have a slash, last and by name. The order of a Pod's requests differs in a direct replay."""
+    extended = sorted(each for each in objections if "/" in each)
+    others = [each for each in objections if "/" not in each]
+    return ", ".join([*others, *extended])

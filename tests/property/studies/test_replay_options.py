@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim import BatchQueue
 from kubesim.scheduler import ScalarPlugin
-from kubesim.studies.replay.run_factory import WORKLOAD_OPTIONS
+from kubesim.studies.replay.run_factory import TRACE_OPTIONS, WORKLOAD_OPTIONS
 from kubesim.studies.workload import read_workload
 from tests.studies.conservation import check_time_is_conserved
 from tests.studies.modes import assert_equal_results
@@ -147,7 +147,7 @@ def replay(rows, nodes, **options):
     """Like ``kubesim.replay``, but also with manifests, which only the commands and ``compare`` take."""
     if "manifests" not in options:
         return kubesim.replay(rows, nodes, **options)
-    inputs = {name: options.pop(name) for name in WORKLOAD_OPTIONS & options.keys()}
+    inputs = {name: options.pop(name) for name in (*WORKLOAD_OPTIONS, *TRACE_OPTIONS) if name in options}
     workload = read_workload(rows, nodes=nodes, **inputs)
     return workload.start(workload.configure({"nodes": nodes, **options}), seed=0).finish()
 
@@ -243,6 +243,13 @@ def test_both_modes_agree(rows, options):
         assert_equal_results(direct, kubesim.replay(rows, NODES, mode="cluster", **options))
 
 
+def test_both_modes_list_the_missing_extended_resources_in_one_order():
+    rows = [{"arrival": 0, "duration": None, "gpu": gpus} for gpus in (0.6, 1, 1)]  # the third finds no room, and the pool has no GPU
+    direct, cluster = (kubesim.replay(rows, NODES, mode=mode, **EXTRAS["autoscaler"]) for mode in ("direct", "cluster"))
+    assert_equal_results(direct, cluster)
+    assert direct.warnings[-1].endswith("extra: Insufficient gpu-share/milli, Insufficient nvidia.com/gpu")
+
+
 @settings(max_examples=25, deadline=None)
 @given(traces, combinations("policy"), st.sampled_from(["node", "job", "both"]))
 def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, options, decisions):
@@ -283,7 +290,10 @@ def test_an_episode_of_random_actions_keeps_the_invariants(rows, options, decisi
 def test_a_comparison_has_the_metrics_of_its_replays(rows, options, other):
     variants = {"one": {"queue": options.pop("queue")}, "other": {"queue": other}}
     metrics = {"longest": lambda results: results.metrics["job_wait_max_seconds"]}
-    comparison = kubesim.compare(variants, trace=rows, nodes=NODES, metrics=metrics, seeds=1, executor=1, progress=False, **options)
+    arguments = {"metrics": metrics, "seeds": 1, "executor": 1, "progress": False}
+    comparison = unless_refused(kubesim.compare, variants, trace=rows, nodes=NODES, **arguments, **options)
+    if comparison is None:
+        return
     for run in comparison.runs:
         expected = replay(rows, NODES, **variants[run["variant"]], **options).metrics
         assert {name: run[name] for name in expected} == expected
