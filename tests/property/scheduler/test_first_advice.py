@@ -50,9 +50,10 @@ def test_every_alternative_of_the_first_advice_mends_a_planted_mistake(mistake, 
         cluster = copy.start()
         Follower(copy, cluster, first).follow(alternative)
         cluster.run_for("7m")  # the scheduler retries every Pod within five minutes
-        if alternative.startswith("lower") and cluster.waits():
+        blocking = [cause for wait in cluster.waits() for cause in wait.causes if cause.blocks]  # a Pod on a lost node waits without one
+        if alternative.startswith("lower") and blocking:
             assert cluster.get("Deployment", "web")["status"]["readyReplicas"] == copy.workload["spec"]["replicas"] > 1
-            (cause,) = (cause for wait in cluster.waits() for cause in wait.causes if cause.blocks)
+            (cause,) = blocking
             assert advises_strategy(cause)
             Follower(copy, cluster, cause).follow(cause.hint)
             cluster.run_for("7m")
