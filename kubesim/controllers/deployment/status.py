@@ -53,9 +53,9 @@ def with_condition(conditions: Conditions, new: Object) -> Conditions:
     """
     existing = find(conditions, new["type"])
     if existing is not None and existing["status"] == new["status"]:
-        if existing["reason"] == new["reason"]:
+        if existing.get("reason") == new["reason"]:
             return conditions
-        new = {**new, "lastTransitionTime": existing["lastTransitionTime"]}
+        new = {**new, "lastTransitionTime": existing.get("lastTransitionTime")}
     return [*without_condition(conditions, new["type"]), new]
 
 
@@ -64,7 +64,7 @@ def pause_condition(deployment: Object, now_ns: int) -> Object | None:
     if progress_deadline_seconds(deployment) is None:
         return None
     existing = get_condition(deployment, PROGRESSING)
-    reason = existing["reason"] if existing else ""
+    reason = existing.get("reason") if existing else ""
     paused = bool(deployment["spec"].get("paused"))
     if reason == TIMED_OUT or paused == (reason == PAUSED):
         return None
@@ -111,7 +111,7 @@ def _base_status(rollout: Rollout) -> Object:
     else:
         value, reason, message = "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability."
     conditions, existing = old.get("conditions") or [], get_condition(deployment, AVAILABLE)
-    if existing is None or existing["status"] != value or existing["reason"] != reason:
+    if existing is None or existing["status"] != value or existing.get("reason") != reason:
         conditions = with_condition(conditions, condition(AVAILABLE, value, reason, message, rollout.now_ns))
     status["conditions"] = conditions
     if old.get("collisionCount") is not None:
@@ -157,7 +157,8 @@ def _with_progressing(rollout: Rollout, status: Object, conditions: Conditions) 
     """Return the conditions with Progressing updated: the rollout is complete, is progressing or has timed out."""
     deployment, now_ns = rollout.deployment, rollout.now_ns
     existing = get_condition(deployment, PROGRESSING)
-    if existing is not None and existing["reason"] == ROLLOUT_COMPLETE and status.get("replicas", 0) == status.get("updatedReplicas", 0):
+    was_complete = existing is not None and existing.get("reason") == ROLLOUT_COMPLETE
+    if was_complete and status.get("replicas", 0) == status.get("updatedReplicas", 0):
         return conditions  # already complete: scaling is not a rollout
     subject = f'ReplicaSet "{rollout.new["metadata"]["name"]}"' if rollout.new else f'Deployment "{deployment["metadata"]["name"]}"'
     if is_complete(deployment, status):
@@ -166,7 +167,7 @@ def _with_progressing(rollout: Rollout, status: Object, conditions: Conditions) 
     if _is_progressing(deployment, status):
         new = condition(PROGRESSING, "True", "ReplicaSetUpdated", f"{subject} is progressing.", now_ns)
         if existing is not None and existing["status"] == "True":
-            new["lastTransitionTime"] = existing["lastTransitionTime"]
+            new["lastTransitionTime"] = existing.get("lastTransitionTime")
         return [*without_condition(conditions, PROGRESSING), new]  # replace even an equal condition: lastUpdateTime marks the last progress
     if _is_timed_out(rollout, existing):
         return with_condition(conditions, condition(PROGRESSING, "False", TIMED_OUT, f"{subject} has timed out progressing.", now_ns))
@@ -183,12 +184,18 @@ def _is_progressing(deployment: Object, status: Object) -> bool:
 
 
 def _is_timed_out(rollout: Rollout, existing: Object | None) -> bool:
-    if existing is None or existing["reason"] == ROLLOUT_COMPLETE:
+    if existing is None or existing.get("reason") == ROLLOUT_COMPLETE:
         return False
-    if existing["reason"] == TIMED_OUT:
+    if existing.get("reason") == TIMED_OUT:
         return True
     deadline = progress_deadline_seconds(rollout.deployment)
-    return deadline is not None and parse_time(existing["lastUpdateTime"]) + deadline * SECOND < rollout.now_ns
+    return deadline is not None and _last_update_ns(existing) + deadline * SECOND < rollout.now_ns
+
+
+def _last_update_ns(existing: Object) -> int:
+    """A client or a dump may leave the time out. It is then long ago, like Go's zero time."""
+    text = existing.get("lastUpdateTime")
+    return parse_time(text) if text else 0
 
 
 def deadline_check_delay_ns(deployment: Object, now_ns: int) -> int | None:
@@ -200,9 +207,9 @@ def deadline_check_delay_ns(deployment: Object, now_ns: int) -> int | None:
     existing = get_condition(deployment, PROGRESSING)
     if deadline is None or existing is None:
         return None
-    if existing["reason"] in (TIMED_OUT, ROLLOUT_COMPLETE) or is_complete(deployment, deployment["status"]):
+    if existing.get("reason") in (TIMED_OUT, ROLLOUT_COMPLETE) or is_complete(deployment, deployment["status"]):
         return None
-    return max(parse_time(existing["lastUpdateTime"]) + deadline * SECOND - now_ns, 0) + SECOND
+    return max(_last_update_ns(existing) + deadline * SECOND - now_ns, 0) + SECOND
 
 
 def _replica_failure(rollout: Rollout) -> Object | None:
