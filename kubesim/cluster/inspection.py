@@ -5,6 +5,7 @@ from functools import partial
 from itertools import chain
 
 from kubesim._core.kernel.fingerprint import Fingerprint
+from kubesim.apiserver.metadata import stored_object
 from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.observe.waits import Lister, Wait, pod_cause, waits
@@ -22,8 +23,13 @@ def digest_of(plane: ControlPlane) -> str:
     before_events, after_events = (b"\0", start), (stop, b"\0")  # as in etcd, a zero byte leaves that end of a range open
     for pair in chain(*(plane.store.range(*bounds).kvs for bounds in (before_events, after_events))):
         state.add(pair.key)
-        state.add(pair.value)
+        state.add(stored_object(pair) if _lacks_resource_version(pair.value) else pair.value)
     return state.hexdigest()
+
+
+def _lacks_resource_version(value: object) -> bool:
+    """Whether etcd has just committed an object. Its first reader sets that field, and a read must not change the digest."""
+    return isinstance(value, dict) and value.get("metadata", {}).get("resourceVersion") == ""
 
 
 def what_holds(pod: Object, plane: ControlPlane, objects: Lister, controllers: Sequence[str]) -> str:

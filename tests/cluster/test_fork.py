@@ -61,6 +61,14 @@ def test_parent_and_fork_have_equal_digests_under_equal_calls(form, before, afte
     assert list(fork.results().pods) == list(parent.results().pods)
 
 
+@pytest.mark.slow
+def test_reading_an_object_that_etcd_has_just_committed_changes_no_digest():
+    parent = Cluster(3, control_planes=3)
+    parent.apply(deployment("web", 3))
+    parent.run_until("Deployment web available")  # a fork repeats the run, but not its reads
+    assert parent.fork().digest == parent.digest
+
+
 def test_a_fork_needs_neither_the_callers_objects_nor_past_callbacks():
     parent, calls, body = Cluster(2), [], {"spec": {"replicas": 2}}
     parent.apply(deployment("web", 1))
