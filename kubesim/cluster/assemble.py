@@ -13,6 +13,7 @@ from kubesim.api.volume_annotations import IS_DEFAULT_CLASS
 from kubesim.apiserver.admission import DEFAULT_PROFILE
 from kubesim.apiserver.admission.contract import Plugin
 from kubesim.apiserver.allocators import SERVICE_CIDR
+from kubesim.apiserver.driver import Done
 from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.routes import WriteRoutes
 from kubesim.apiserver.server import ApiServer, Audit
@@ -120,9 +121,9 @@ class LocalControlPlane:
     def wait(self, is_answered: Callable[[], bool]) -> None:
         """Do nothing. There is no response to wait for, because requests are answered synchronously."""
 
-    def send(self, request: Request) -> None:
-        """Execute a request and ignore the response."""
-        self.apiserver.submit(request, lambda outcome: None)
+    def send(self, request: Request, done: Done | None = None) -> None:
+        """Execute a request. ``done`` gets the object or the ApiError."""
+        self.apiserver.submit(request, done or (lambda outcome: None))
 
     def interpose(self, requests: Sequence[Request]) -> None:
         """Execute a fault's requests."""

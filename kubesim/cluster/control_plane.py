@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from kubesim._core.store.revision_store import RevisionStore
+from kubesim.apiserver.driver import Done
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.routes import WriteRoutes
 from kubesim.client.contract import Link
@@ -85,8 +86,8 @@ class ControlPlane(Protocol):
     def wait(self, is_answered: Callable[[], bool]) -> None:
         """Run the simulation until ``is_answered()`` is true, so that requests in flight can complete."""
 
-    def send(self, request: Request) -> None:
-        """Send a request from inside the simulation and ignore the response."""
+    def send(self, request: Request, done: Done | None = None) -> None:
+        """Send a request from inside the simulation. ``done`` gets the object or the ApiError."""
 
     def interpose(self, requests: Sequence[Request]) -> None:
         """Send a fault's requests one after another, before the request that the fault has hit."""

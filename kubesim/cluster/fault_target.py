@@ -36,6 +36,7 @@ class ClusterTarget:
         self.effects = ActiveEffects()  # reference-counts effects, so that one lasts until the last fault that causes it ends
         self.nodes = NodeStates(self.kubelets, self.effects)  # tracks the active faults of each node
         self.links = cluster._links  # the network links between nodes, which faults can cut
+        self._wanted_cordons: dict[str, bool] = {}  # for each node whose patch has no response yet, whether it should be cordoned now
 
     @property
     def faults(self) -> Injector:
@@ -95,11 +96,28 @@ class ClusterTarget:
     def set_unschedulable(self, name: str, is_unschedulable: bool) -> bool:
         """Cordon or uncordon a node, and return whether that has changed it."""
         node = self._control_plane.apiserver.peek("nodes", "", name)
-        if node is None or bool(node["spec"].get("unschedulable")) == is_unschedulable:
+        if node is None:
             return False
-        body = {"spec": {"unschedulable": is_unschedulable or None}}
-        self._control_plane.send(Request("patch", "nodes", "", name, body, options={"patchType": "merge"}, user="fault"))
+        is_stored_as_cordoned = bool(node["spec"].get("unschedulable"))
+        if self._wanted_cordons.get(name, is_stored_as_cordoned) == is_unschedulable:
+            return False
+        awaits_response = name in self._wanted_cordons
+        self._wanted_cordons[name] = is_unschedulable
+        if not awaits_response:
+            self._patch_cordon(name, is_unschedulable)
         return True
+
+    def _patch_cordon(self, name: str, is_unschedulable: bool) -> None:
+        """Send a node's only patch in flight. During an outage, the fault may end before its patch has been stored."""
+
+        def on_response(outcome: object) -> None:
+            if self._wanted_cordons[name] == is_unschedulable:
+                del self._wanted_cordons[name]
+            else:
+                self._patch_cordon(name, not is_unschedulable)
+
+        body = {"spec": {"unschedulable": is_unschedulable or None}}
+        self._control_plane.send(Request("patch", "nodes", "", name, body, options={"patchType": "merge"}, user="fault"), on_response)
 
     def evictions(self, node_name: str) -> list[Eviction]:
         """Return a function for each Pod that a drain removes from a node."""

@@ -23,6 +23,7 @@ from functools import partial
 from typing import Any
 
 from kubesim._core.store.revision_store import RevisionStore
+from kubesim.apiserver.driver import Done
 from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.process import ApiProcess, ConnectionKey, Hops
 from kubesim.apiserver.registry import Registry
@@ -358,9 +359,9 @@ class HAControlPlane:
 
     # -- faults
 
-    def send(self, request: Request) -> None:
-        """Send a request over its user's connection and ignore the response."""
-        self._shared_link(request.user).send(request)
+    def send(self, request: Request, done: Done | None = None) -> None:
+        """Send a request over its user's connection. ``done`` gets the object or the ApiError."""
+        self._shared_link(request.user).send(request, done)
 
     def interpose(self, requests: Sequence[Request]) -> None:
         """Send requests one after another. The requests of users' programs and HTTP clients wait for them."""

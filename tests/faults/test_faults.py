@@ -310,6 +310,16 @@ def test_a_cordoned_node_keeps_its_pods_until_the_last_such_fault_ends() -> None
     assert [node["spec"].get("unschedulable", False) for node in made.list("Node")] == [False, True, False]
 
 
+@pytest.mark.parametrize("second_duration", ["2s", "10m"])
+def test_cordons_that_begin_and_end_without_a_quorum_hold_afterwards_only_while_they_last(second_duration: str) -> None:
+    made = Cluster(nodes=1, control_planes=3).run_until_converged()
+    made.inject("lose-quorum", duration="1m")
+    made.inject("cordon-node", node="node-1", at="5s", duration="5s")
+    made.inject("cordon-node", node="node-1", at="20s", duration=second_duration)
+    assert made.run_for("5m").get("Node", "node-1")["spec"].get("unschedulable", False) == (second_duration == "10m")
+    assert "unschedulable" not in made.run_for("10m").get("Node", "node-1")["spec"]
+
+
 @pytest.mark.parametrize(("unavailable_max", "left"), [(1, 0), (0, 2)])
 def test_a_drain_respects_a_budget_and_lets_the_cluster_converge(unavailable_max: int, left: int) -> None:
     made = cluster()
