@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from kubesim.api.plain import Interner, NotJson, copy
@@ -29,6 +29,7 @@ def identities(value):
 
 @pytest.mark.slow
 @settings(max_examples=150, deadline=None)
+@example([[False], [""], [False]])
 @given(st.lists(VALUES, max_size=5))
 def test_parts_are_shared_exactly_when_their_json_is_equal(value):
     interned = Interner()(value)
