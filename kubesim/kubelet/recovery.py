@@ -29,7 +29,8 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
     state.started = reported.get("startTime") or pod["metadata"]["creationTimestamp"]
     state.started_ns = _time_ns(state.started)
     state.ip = reported.get("podIP", "")
-    statuses = {each["name"]: each for name in STATUS_LISTS for each in reported.get(name, ())}
+    listed = [each for name in STATUS_LISTS for each in reported.get(name, ())]
+    statuses = {each["name"]: each for each in listed if "name" in each}  # a shortened dump may lack the names
     # In a Running Pod without container statuses, assume that the regular containers run and are ready.
     assumed = {"state": {"running": {}}, "ready": True} if state.phase == PHASE_RUNNING and not statuses else {}
     for container in state.containers:

@@ -146,3 +146,8 @@ def answers_or_refuses(dropped):
 @pytest.mark.slow
 def test_a_dump_without_some_fields_gives_an_answer_or_a_clear_error(draw):
     assert answers_or_refuses(draw.sample(fields(), 5) + draw.sample([path for path in fields() if path[1] == "status"], 15))
+
+
+@pytest.mark.slow
+def test_container_statuses_without_names_give_an_answer():
+    assert answers_or_refuses([("Pod", "status", "containerStatuses", field) for field in ("name", "resources")])
