@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api.meta import is_terminating, name_of, namespace_of, uid_of
 from kubesim.api.problems import Problem
@@ -17,6 +17,13 @@ from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
+
+
+class _Cordon(NamedTuple):
+    """Whether the Node with this uid is cordoned."""
+
+    uid: str
+    is_unschedulable: bool
 
 
 class ClusterTarget:
@@ -36,7 +43,7 @@ class ClusterTarget:
         self.effects = ActiveEffects()  # reference-counts effects, so that one lasts until the last fault that causes it ends
         self.nodes = NodeStates(self.kubelets, self.effects)  # tracks the active faults of each node
         self.links = cluster._links  # the network links between nodes, which faults can cut
-        self._wanted_cordons: dict[str, bool] = {}  # for each node whose patch has no response yet, whether it should be cordoned now
+        self._wanted_cordons: dict[str, _Cordon] = {}  # by name, the wanted state of each node whose patch has no response yet
 
     @property
     def faults(self) -> Injector:
@@ -94,29 +101,32 @@ class ClusterTarget:
         self._control_plane.send(Request("delete", "pods", namespace, name, user="fault"))
 
     def set_unschedulable(self, name: str, is_unschedulable: bool) -> bool:
-        """Cordon or uncordon a node, and return whether that has changed it."""
+        """Cordon or uncordon a node, and return whether that changes it. The patch may be stored later."""
         node = self._control_plane.apiserver.peek("nodes", "", name)
         if node is None:
             return False
-        is_stored_as_cordoned = bool(node["spec"].get("unschedulable"))
-        if self._wanted_cordons.get(name, is_stored_as_cordoned) == is_unschedulable:
+        wanted = _Cordon(uid_of(node), is_unschedulable)
+        stored = _Cordon(uid_of(node), bool(node["spec"].get("unschedulable")))
+        pending = self._wanted_cordons.get(name)
+        expected = pending if pending is not None and pending.uid == stored.uid else stored  # the node may have been replaced
+        if expected == wanted:
             return False
-        awaits_response = name in self._wanted_cordons
-        self._wanted_cordons[name] = is_unschedulable
-        if not awaits_response:
-            self._patch_cordon(name, is_unschedulable)
+        self._wanted_cordons[name] = wanted
+        if pending is None:
+            self._patch_cordon(name)
         return True
 
-    def _patch_cordon(self, name: str, is_unschedulable: bool) -> None:
-        """Send a node's only patch in flight. During an outage, the fault may end before its patch has been stored."""
+    def _patch_cordon(self, name: str) -> None:
+        """Patch a node, and again after the response if a fault has begun or ended meanwhile. Two patches in flight could be reordered."""
+        sent = self._wanted_cordons[name]
 
         def on_response(outcome: object) -> None:
-            if self._wanted_cordons[name] == is_unschedulable:
+            if self._wanted_cordons[name] == sent:
                 del self._wanted_cordons[name]
             else:
-                self._patch_cordon(name, not is_unschedulable)
+                self._patch_cordon(name)
 
-        body = {"spec": {"unschedulable": is_unschedulable or None}}
+        body = {"spec": {"unschedulable": sent.is_unschedulable or None}}
         self._control_plane.send(Request("patch", "nodes", "", name, body, options={"patchType": "merge"}, user="fault"), on_response)
 
     def evictions(self, node_name: str) -> list[Eviction]:

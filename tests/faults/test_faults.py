@@ -320,6 +320,31 @@ def test_cordons_that_begin_and_end_without_a_quorum_hold_afterwards_only_while_
     assert "unschedulable" not in made.run_for("10m").get("Node", "node-1")["spec"]
 
 
+@pytest.mark.slow
+def test_a_node_that_is_replaced_while_a_webhook_delays_its_cordon_is_uncordoned_at_the_end() -> None:
+    def allow(review):
+        return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
+
+    made = Cluster(nodes=1, control_planes=3).run_until_converged()
+    made.webhooks.register("https://slow/", allow, latency_ns=3_000_000_000)
+    made.apply("""
+        apiVersion: admissionregistration.k8s.io/v1
+        kind: ValidatingWebhookConfiguration
+        metadata: {name: slow}
+        webhooks:
+        - name: slow.example.com
+          clientConfig: {url: "https://slow/"}
+          rules: [{apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [nodes]}]
+          admissionReviewVersions: [v1]
+          sideEffects: None
+    """)
+    made.inject("cordon-node", selector="kubernetes.io/hostname=node-1", at="1s", duration="30s")
+    made.run_for("2s").remove_node("node-1")
+    made.add_nodes([{"name": "node-1", "cpu": 4, "memory_gib": 8}])
+    assert made.run_for("20s").get("Node", "node-1")["spec"]["unschedulable"]
+    assert "unschedulable" not in made.run_for("1m").get("Node", "node-1")["spec"]
+
+
 @pytest.mark.parametrize(("unavailable_max", "left"), [(1, 0), (0, 2)])
 def test_a_drain_respects_a_budget_and_lets_the_cluster_converge(unavailable_max: int, left: int) -> None:
     made = cluster()
