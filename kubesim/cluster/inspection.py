@@ -28,8 +28,9 @@ def digest_of(plane: ControlPlane) -> str:
 
 
 def _lacks_resource_version(value: object) -> bool:
-    """Whether etcd has just committed an object. Its first reader sets that field, and a read must not change the digest."""
-    return isinstance(value, dict) and value.get("metadata", {}).get("resourceVersion") == ""
+    """Whether a value is an object that nobody has read since its commit. The first read sets the field, and must not change the digest."""
+    metadata = value.get("metadata") if isinstance(value, dict) else None
+    return isinstance(metadata, dict) and metadata.get("resourceVersion") == ""
 
 
 def what_holds(pod: Object, plane: ControlPlane, objects: Lister, controllers: Sequence[str]) -> str:
