@@ -293,6 +293,7 @@ def test_a_comparison_has_the_metrics_of_its_replays(rows, options, other):
     arguments = {"metrics": metrics, "seeds": 1, "executor": 1, "progress": False}
     comparison = unless_refused(kubesim.compare, variants, trace=rows, nodes=NODES, **arguments, **options)
     if comparison is None:
+        assert any(unless_refused(replay, rows, NODES, **variant, **options) is None for variant in variants.values())
         return
     for run in comparison.runs:
         expected = replay(rows, NODES, **variants[run["variant"]], **options).metrics
