@@ -259,7 +259,7 @@ class ClusterAutoscaler(Autoscaler):
 
 
 def _join_objections(objections: list[str]) -> str:
-    """List extended resources, whose names have a slash, last and by name. The order of a Pod's requests differs in a direct replay."""
+    """Sort the objections with a slash, such as missing extended resources, to the end. A direct replay orders requests differently."""
     extended = sorted(each for each in objections if "/" in each)
     others = [each for each in objections if "/" not in each]
     return ", ".join([*others, *extended])

@@ -193,7 +193,7 @@ def _is_timed_out(rollout: Rollout, existing: Object | None) -> bool:
 
 
 def _last_update_ns(existing: Object) -> int:
-    """A client or a dump may leave the time out. It is then long ago, like Go's zero time."""
+    """Return a condition's ``lastUpdateTime``. If a client or a dump has left it out, it is long ago, like Go's zero time."""
     text = existing.get("lastUpdateTime")
     return parse_time(text) if text else 0
 

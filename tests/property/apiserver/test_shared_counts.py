@@ -1,7 +1,8 @@
 """What several requests take from at the same time: quotas (A13) and disruption budgets (A15), the steps of all verbs in any order.
 
-A13: no quota is ever overdrawn, by what its status says or by what there is, and what it says is what there is once the controller has
-counted, five minutes later. The exception is upstream's too: a recount drops the charge of a create that is still in flight.
+A13: neither a quota's status nor the stored Pods exceed it, and the two agree once the controller has counted, five minutes later.
+As upstream, a recount drops the charge of a create that is still in flight. So a batch may exceed the quota by as much as recounts have
+lowered the usage during it, for whatever reason.
 A15: an eviction that is granted leaves at least ``minAvailable`` healthy Pods.
 The controllers go on in between.
 """
@@ -79,7 +80,7 @@ WRITES = st.lists(st.tuples(st.sampled_from("abcdef"), st.integers(1, 4), st.boo
 
 @settings(max_examples=150)
 @given(data=st.data(), batches=st.lists(WRITES, min_size=1, max_size=3), cpu=st.integers(2, 7), count=st.integers(1, 4))
-def test_a13_a_quota_is_never_overdrawn(data: st.DataObject, batches: Any, cpu: int, count: int) -> None:
+def test_a13_a_quota_is_overdrawn_only_by_what_recounts_drop(data: st.DataObject, batches: Any, cpu: int, count: int) -> None:
     place = Place(ResourceQuotaController(), data)
     hard = {"requests.cpu": str(cpu), "pods": str(count)}
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": hard}}
