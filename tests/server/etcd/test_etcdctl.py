@@ -440,7 +440,7 @@ CLUSTER_SESSION = (
     "move-leader {leader} --endpoints={at-follower}",
     "move-leader 99",
     "put m/a 2 --endpoints={at-third}",
-    # One member gets all of these. Each allows a change only once its own connections are 5 s old, and judges it by its own list.
+    # One member gets all of these. A member allows a change only once its own connections are 5 s old, and checks its own list.
     "+member add n3 --learner --peer-urls=http://127.0.0.1:9 --endpoints={at-follower}>new:Member +(\\w+) added",
     "member add n4 --learner --peer-urls=http://127.0.0.1:10 --endpoints={at-follower}",
     "member add n3 --peer-urls=http://127.0.0.1:9 --endpoints={at-follower}",

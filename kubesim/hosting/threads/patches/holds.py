@@ -62,7 +62,7 @@ def forget_all() -> None:
 
 
 def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
-    """Handle a timed ``acquire`` that has waited for ``seconds`` of real time in vain.
+    """Handle a timed ``acquire`` that has not got its lock after ``seconds`` of real time.
 
     If the caller is a spawned function and a process has made the lock, the attempt goes on, and waits for its timeout in virtual time too.
     Otherwise this does nothing, and the attempt fails.
