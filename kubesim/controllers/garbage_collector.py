@@ -4,24 +4,22 @@
 - An object that still has a live owner only loses its references to the other owners.
 - The dependents of an owner in foreground deletion are deleted before it, in the foreground if they have dependents too.
 
-The informer cache may be stale, so an owner's absence is confirmed with an uncached GET, and the result is then cached by uid.
+The informer cache may be stale, so an owner's absence is confirmed with an uncached GET.
 
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
 
 from collections.abc import Container, Iterable, Sequence
-from functools import partial
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import is_terminating, namespace_of, owner_references_of
 from kubesim.api.release import Release
 from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.client.informer import triggered_by
 from kubesim.client.owners import release_request
-from kubesim.controllers.confirm import if_gone
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
+from kubesim.controllers.confirm import ConfirmedAbsences, Identity
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.owner_graph import (
     FOREGROUND,
     ORPHAN,
@@ -32,9 +30,6 @@ from kubesim.controllers.owner_graph import (
 )
 from kubesim.controllers.view import OWNER_GRAPH
 from kubesim.types import Object
-
-ABSENT_CACHE_SIZE = 500
-Owner = tuple[str, str, str]  # resource, key, uid
 
 
 @triggered_by(OWNER_GRAPH)  # the informer calls this only for events that ``OwnerGraph`` has flagged
@@ -52,8 +47,8 @@ class GarbageCollector(ControllerBase):
 
     def __init__(self, presumed: Container[str] = ()) -> None:
         self._presumed_owner_uids = presumed  # owners that are presumed to exist although a cluster dump left them out
-        # The owners that an uncached GET showed to be gone. A uid alone would let one wrong reference condemn all other dependents.
-        self._absent_owners: dict[Owner, None] = {}
+        # An owner is known by its resource and key too. A uid alone would let one wrong reference condemn all other dependents.
+        self._absent_owners = ConfirmedAbsences()
 
     def configure(self, release: Release) -> None:
         """Watch every built-in resource."""
@@ -68,27 +63,27 @@ class GarbageCollector(ControllerBase):
         task, resource, object_key = key.split(" ", 2)
         obj = view.get(resource, object_key)
         if obj is None:
-            return DONE
+            return self._absent_owners.finish(key)
         graph = view.derived(OwnerGraph)
         if task == "orphan":
-            return _orphan(resource, obj, graph, view)
+            return _orphan(resource, obj, graph, view)  # these keys ask for no owner
         if is_waiting_for_dependents(obj):
-            return _wait_for_dependents(resource, obj, graph)
+            return self._absent_owners.finish(key, _wait_for_dependents(resource, obj, graph))
         if is_terminating(obj):
-            return DONE
-        return self._collect(resource, obj, graph, view)
+            return self._absent_owners.finish(key)
+        return self._collect(key, resource, obj, graph, view)
 
-    def _collect(self, resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
+    def _collect(self, key: str, resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
         """Classify the owners as live, waiting for dependents, or gone. GET those that are missing from the cache."""
         namespace = namespace_of(obj)
         live: list[Object] = []
         waiting: list[Object] = []
         dangling: list[Object] = []
-        unknown: list[Owner] = []
+        unknown: list[Identity] = []
         for reference in owner_references_of(obj):
             location = graph.owner_of(reference, namespace)
             if location is None:
-                return DONE  # an unresolvable owner reference blocks collection
+                return self._absent_owners.finish(key)  # an unresolvable owner reference blocks collection
             owner = view.get(*location)
             if owner is not None and owner["metadata"]["uid"] == reference["uid"]:
                 if is_waiting_for_dependents(owner):
@@ -102,18 +97,9 @@ class GarbageCollector(ControllerBase):
             else:
                 unknown.append(identity)
         if unknown:
-            return Result([action for each in unknown for action in self._check_owner(each)])
-        return Result(_collection_requests(resource, obj, live, waiting, dangling, graph, view))
-
-    def _check_owner(self, owner: Owner) -> Sequence[Action]:
-        """GET an owner that is missing from the cache."""
-        return [if_gone(*owner, then=partial(self._mark_absent, owner))]
-
-    def _mark_absent(self, owner: Owner) -> Sequence[Action]:
-        """Note that an owner is gone, and requeue the dependent."""
-        evict_if_full(self._absent_owners, ABSENT_CACHE_SIZE)  # evicts the oldest entries of a full cache
-        self._absent_owners[owner] = None
-        return [Requeue(delay_ns=0)]
+            return self._absent_owners.ask(key, unknown)
+        requests = _collection_requests(resource, obj, live, waiting, dangling, graph, view)
+        return self._absent_owners.finish(key, Result(requests))
 
 
 def _collection_requests(

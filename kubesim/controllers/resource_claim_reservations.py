@@ -8,20 +8,17 @@ This is one half of upstream's ResourceClaim controller; ``resource_claim.py``, 
 Upstream: pkg/controller/resourceclaim/controller.go (syncClaim).
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Mapping
 
-from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.apiserver.requests import delete, update, update_status
 from kubesim.client.informer import reads_fields
-from kubesim.controllers.confirm import if_gone
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
+from kubesim.controllers.confirm import ConfirmedAbsences
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.resource_claim import CLAIMS, TERMINAL_PHASES, pod_of_claim
-from kubesim.types import Object, OrderedSet
+from kubesim.types import Object
 
 FINALIZER = "resource.kubernetes.io/delete-protection"
-GONE_PODS_MAX = 4096
 
 
 # ``reads_fields`` declares which fields a function reads, so that the informer can skip other events.
@@ -60,22 +57,32 @@ class ResourceClaimReservations(ControllerBase):
     indexes: Mapping[str, Indexes] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 
     def __init__(self) -> None:
-        self._gone_pod_uids: OrderedSet = {}  # as an uncached GET has confirmed
+        self._gone_pods = ConfirmedAbsences()
         self._deallocated: set[str] = set()  # the keys of the claims that have lost their last reservation, but not yet their finalizer
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Take the next step: drop stale reservations and deallocate, remove the finalizer, or delete a generated claim."""
+        """Confirm that each Pod with a stale reservation is gone, if the cache lacks it. Then release the claim."""
         claim = view.get(CLAIMS, key)
         if claim is None:
             self._deallocated.discard(key)
-            return DONE
-        metadata, status = claim["metadata"], claim.get("status") or {}
+            return self._gone_pods.finish(key)
+        namespace = claim["metadata"]["namespace"]
+        kept = []
+        for reservation in (claim.get("status") or {}).get("reservedFor") or ():
+            if not self._is_stale_reservation(view, namespace, reservation):
+                kept.append(reservation)
+                continue
+            pod_key = f"{namespace}/{reservation['name']}"
+            identity = ("pods", pod_key, reservation["uid"])
+            if identity not in self._gone_pods and view.get("pods", pod_key) is None:
+                return self._gone_pods.ask(key, [identity])
+        return self._gone_pods.finish(key, self._release(key, claim, kept, view))
+
+    def _release(self, key: str, claim: Object, kept: list[Object], view: View) -> Result:
+        """Take the next step: drop all reservations but ``kept`` and deallocate, remove the finalizer, or delete a generated claim."""
+        metadata = claim["metadata"]
+        status = claim.get("status") or {}
         reservations = status.get("reservedFor") or []
-        kept = [each for each in reservations if not self._is_stale_reservation(view, metadata["namespace"], each)]
-        for each in reservations:
-            pod_key = f"{metadata['namespace']}/{each['name']}"
-            if each not in kept and each["uid"] not in self._gone_pod_uids and view.get("pods", pod_key) is None:
-                return Result([if_gone("pods", pod_key, each["uid"], partial(self._mark_gone, each["uid"]))])
         finalizers = metadata.get("finalizers") or []
         # The finalizer marks an allocation that the scheduler made. It adds that first, so an unreserved claim alone is no reason to act.
         if kept or FINALIZER not in finalizers:
@@ -97,11 +104,6 @@ class ResourceClaimReservations(ControllerBase):
                 request = delete(CLAIMS, metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
                 return Result([RequestBatch([request], expected=("NotFound",))])  # an expected error does not count as a failure
         return DONE
-
-    def _mark_gone(self, uid: str) -> Sequence[Action]:
-        evict_if_full(self._gone_pod_uids, GONE_PODS_MAX)
-        self._gone_pod_uids[uid] = None
-        return [Requeue(delay_ns=0)]
 
     def _is_stale_reservation(self, view: View, namespace: str, reservation: Object) -> bool:
         if reservation["resource"] != "pods" or reservation.get("apiGroup"):
