@@ -31,6 +31,13 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - name: Install the programs that tests compare with
         run: sudo tools/debian_packages.sh
+      # AppArmor lets only the runner's Chrome start its sandbox, and not its Chromium (actions/runner-images, issue 12096).
+      - name: Give the browser tests Chrome and its driver
+        run: |
+          mkdir "$RUNNER_TEMP/browser"
+          ln -s "$(command -v google-chrome)" "$RUNNER_TEMP/browser/chromium"
+          ln -s "$CHROMEWEBDRIVER/chromedriver" "$RUNNER_TEMP/browser/chromedriver"
+          echo "$RUNNER_TEMP/browser" >> "$GITHUB_PATH"
       - name: Lint, test and package
         run: .ci/run && make package
         env:
