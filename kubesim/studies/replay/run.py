@@ -103,6 +103,7 @@ def replay(
         progress: Whether to show a bar on a terminal or in a notebook. Or a function that is called with the cluster from time to
             time, which requires cluster mode.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
+            A trace runs on one control plane.
 
     Raises:
         ValueError: For bad input, before the run starts.
