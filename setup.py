@@ -2,6 +2,7 @@
 
 ``setup.py checked`` makes the *checked build*, with every Cython check and C assertions, in build/checked. The ordinary one stays.
 ``KUBESIM_DEBUG=1`` puts those checks and AddressSanitizer into the ordinary build (``make debug``).
+Both shrink the caches and buffers, so that tiny inputs overflow them: they compile ``SIZE = 4096  # shrinks to 1`` as ``SIZE = 1``.
 ``KUBESIM_BUILT=1`` leaves the extensions as they stand: the Makefile builds them in place, and then only has the package linked.
 ``KUBESIM_PROGRESS_FD`` names a file descriptor on which the modules are counted, for a caller that sends the other output to a log.
 ``JOBS`` is the number of modules that are built at once.
@@ -13,7 +14,9 @@ An interrupted build is resumed, without the files that it left half written.
 
 import filecmp
 import gc
+import io
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -24,7 +27,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-import Cython
+import Cython.Utils
 from Cython.Build import cythonize
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
@@ -109,6 +112,17 @@ TRANSLATIONS = CHECKED / "c" if IS_BESIDE else Path()  # the C files have their 
 CORE = Path("kubesim/_core")
 END_OF_TRANSLATION = b"#endif /* Py_PYTHON_H */\n"
 JOBS_MAX = 8  # a container may see all cores of its host, but have the memory for only a few compilers
+SHRINKING_SIZE = re.compile(r"= [\d_]+ +#.* shrinks to (\d+)$", re.MULTILINE)
+
+
+def open_shrunk(path: str, encoding: str | None = None, error_handling: str | None = None) -> io.TextIOWrapper:
+    """Open a source for Cython, with each size replaced by the one that its comment names."""
+    text = SHRINKING_SIZE.sub(r"= \1", Path(path).read_text(encoding="utf-8"))
+    return io.TextIOWrapper(io.BytesIO(text.encode()), encoding="utf-8")
+
+
+if HAS_CHECKS:  # Cython allows no condition in the value of an enum, so the text must differ
+    Cython.Utils.open_source_file = open_shrunk
 
 
 def extension_of(source: Path) -> Extension:

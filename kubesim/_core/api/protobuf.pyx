@@ -17,7 +17,7 @@ from struct import pack, unpack
 
 from kubesim._core.store.records cimport KeyValue
 
-DEF STACK_BUFFER_BYTES = 4096
+DEF STACK_BUFFER_BYTES = 4096  # shrinks to 1
 DEPTH_MAX = 100  # messages that are nested deeper are refused, as by Google's library
 
 cdef enum Kind:

@@ -14,7 +14,7 @@
 # out of date.
 
 cdef enum:
-    CACHE_BITS = 8       # the hash table of shapes has 2^8 entries
+    CACHE_BITS = 8       # the hash table of shapes has 2^8 entries; shrinks to 1
     INDEXED_MIN = 257    # a run with fewer nodes or Pods gets no index
     CHANGES_MAX_SHARE = 16  # updating the totals of one row in this many costs more than scoring all rows
     STRETCH_PIECES_MAX = 16  # with more pieces in the average stretch, a sample is taken faster from the totals of all rows

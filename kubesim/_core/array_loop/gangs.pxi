@@ -14,7 +14,7 @@
 # what its template says. Other array suffixes: N rows, P Pods, R resources, and C the resources followed by the number of Pods.
 
 cdef enum:
-    REFUSALS_MAX = 32  # how many a family keeps
+    REFUSALS_MAX = 32  # how many a family keeps; shrinks to 1
     ONLY_PLANE = 0     # ``Nodes`` has several tables of free room only if there are several priorities
 
 

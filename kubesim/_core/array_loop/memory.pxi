@@ -4,7 +4,7 @@
 
 cdef enum:
     CACHE_LINE_BYTES = 64
-    RECORDS_PER_REFILL = 16
+    RECORDS_PER_REFILL = 16  # shrinks to 1
     GARBAGE_BYTE = 0xA5
 
 cdef extern from *:

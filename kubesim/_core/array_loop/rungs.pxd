@@ -13,8 +13,8 @@ from kubesim._core.scheduler.kernels cimport NO_ROOM, Amounts
 
 cdef enum:
     BOUNDED_RESOURCES = 4  # a rung keeps ``least_used`` for only the first resources, up to this many
-    SLOTS_MIN = 16         # the smallest capacity; a multiple of the kernel's GROUP_ROWS
-    SPARES_MAX = 16        # so many empty rungs keep their memory, which saves most calls of the allocator
+    SLOTS_MIN = 16         # the smallest capacity; a multiple of the kernel's GROUP_ROWS; shrinks to 8
+    SPARES_MAX = 16        # so many empty rungs keep their memory, which saves most calls of the allocator; shrinks to 1
 
 
 cdef struct Rung:

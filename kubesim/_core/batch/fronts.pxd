@@ -8,7 +8,8 @@
 from libc.stdint cimport int64_t
 
 cdef enum:
-    POINTS_MAX = 32  # a further point is merged with the last, by their maxima. The front then rules out fewer Pods, but none wrongly
+    # A further point is merged with the last, by their maxima. The front then rules out fewer Pods, but none wrongly.
+    POINTS_MAX = 32  # shrinks to 1
 
 
 cdef struct Front:

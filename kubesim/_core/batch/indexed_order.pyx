@@ -28,7 +28,7 @@ from kubesim._core.replay.buffers cimport memory_of
 import numpy as np
 
 cdef enum:
-    LEAF_JOBS_MAX = 8
+    LEAF_JOBS_MAX = 8  # shrinks to 1
     ROOT = 0
     NO_RANK = 0x7FFFFFFF  # greater than every real rank
 

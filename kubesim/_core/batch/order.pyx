@@ -23,7 +23,7 @@ from kubesim._core.replay.buffers cimport memory_of
 import numpy as np
 
 cdef enum:
-    MOVES_PER_ITEM = 32  # insertion sort gives up after this many moves per item
+    MOVES_PER_ITEM = 32  # insertion sort gives up after this many moves per item; shrinks to 1
 
 cdef enum:  # what a ``RankedOrder`` knows of a job
     UNLISTED

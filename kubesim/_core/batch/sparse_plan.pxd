@@ -10,7 +10,7 @@ from kubesim._core.batch.order cimport RankedOrder
 from kubesim._core.batch.residents cimport RankedPod, RankedStack, ResidentIndex
 
 cdef enum:
-    MISFITS_MAX = 15
+    MISFITS_MAX = 15  # shrinks to 1
 
 
 cdef struct SmallestMisfits:  # jobs that have not fitted in a plan, of which none is at least as large as another

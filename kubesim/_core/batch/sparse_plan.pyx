@@ -24,7 +24,7 @@ from kubesim._core.batch.summaries cimport POD_COUNT, REQUESTS
 
 cdef enum:
     ROWS_PER_WORK = 8      # ``Plan`` tests about this many nodes in the time that the index takes for one subtree
-    VISITED_ROWS_MAX = 64  # a search of the index is faster than visits to more gained rows than this
+    VISITED_ROWS_MAX = 64  # a search of the index is faster than visits to more gained rows than this; shrinks to 1
 
 cdef enum:  # what a plan does with a unit that needs nodes
     STARTS

@@ -8,7 +8,7 @@ cimport cython
 from kubesim._core.api.mappings cimport dict_get
 
 cdef int64_t TIMEOUT_NS = 300_000_000_000
-cdef Py_ssize_t SWEEP_SIZE_MIN = 64
+cdef Py_ssize_t SWEEP_SIZE_MIN = 64  # shrinks to 1
 
 EXPECTATIONS_TIMEOUT_NS = TIMEOUT_NS
 

@@ -14,11 +14,11 @@ from struct import Struct
 
 from kubesim._core.api.protobuf import Layout, encode_key_value
 
-SLICE_RECORDS = 1024
+SLICE_RECORDS = 1024  # shrinks to 1
 
 cdef enum:
-    CHUNK_BYTES = 65_536
-    BUCKET_REVISIONS = 64
+    CHUNK_BYTES = 65_536  # shrinks to 1
+    BUCKET_REVISIONS = 64  # shrinks to 1
 
 cdef object pack_revision = Struct(">QcQ").pack  # the main revision, "_", and the sub-revision
 cdef object TOMBSTONE = Layout()

@@ -30,7 +30,7 @@ cdef enum:  # the fields of a Compare. Its operands are a union, in the order of
 
 cdef enum:
     NUMBER_LIMIT = 14  # above the fields of a range, a put and a delete
-    STACK_BUFFER_BYTES = 4096
+    STACK_BUFFER_BYTES = 4096  # shrinks to 1
 
 cdef dict OPERATIONS = {"range": RANGE, "put": PUT, "delete_range": DELETE, "txn": TXN}
 cdef tuple RESULTS = ("EQUAL", "GREATER", "LESS", "NOT_EQUAL")

@@ -30,8 +30,8 @@ cpdef enum:
 cdef enum:
     INTEGER_BITS_MAX = 448
     KEY_VALUE_FIELDS = 7
-    STACK_BUFFER_BYTES = 4096
-    CHUNK_BYTES = 65_536
+    STACK_BUFFER_BYTES = 4096  # shrinks to 1
+    CHUNK_BYTES = 65_536  # shrinks to 1
     ITEMS_PER_TURN = 4096  # a snapshot is packed in a thread, which lets the others run after this many items
 
 cdef object VARINT_MAX = 0xFFFF_FFFF_FFFF_FFFF

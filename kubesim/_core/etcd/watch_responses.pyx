@@ -8,7 +8,7 @@ from kubesim._core.store.records cimport KeyValue
 from kubesim._core.api.protobuf import SharedMessage
 
 cdef enum:
-    SHARED_MAX = 4096  # events, of each kind
+    SHARED_MAX = 4096  # events, of each kind; shrinks to 1
 
 
 cpdef dict event_of(KeyValue change, bint wants_previous, int64_t compact_revision):

@@ -17,7 +17,7 @@ cdef enum:
     DAY_SECONDS = 86_400
     ERA_DAYS = 146_097          # an era is 400 years, after which the calendar repeats
     ERA_START = 719_468         # days from the 1st of March of the year 0 to 1970
-    CACHE_SIZE = 1024
+    CACHE_SIZE = 1024  # shrinks to 1
 
 cdef int64_t SECOND_MIN = -62_135_596_800   # 0001-01-01T00:00:00Z
 cdef int64_t SECOND_MAX = 253_402_300_799   # 9999-12-31T23:59:59Z

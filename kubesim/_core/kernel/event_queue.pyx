@@ -36,7 +36,7 @@ cdef extern from *:
 cdef enum:
     SLOT_BITS = 24              # a handle is sequence << SLOT_BITS | slot
     ARITY_SHIFT = 2             # a heap node has 1 << ARITY_SHIFT children
-    REBUILD_STALE_MIN = 64      # fewer stale entries are not worth a rebuild
+    REBUILD_STALE_MIN = 64      # fewer stale entries are not worth a rebuild; shrinks to 1
     BACKGROUND_PRIORITY_MIN = 1000
     SIGNAL_INTERVAL = 1024      # check for signals (Ctrl-C) after this many events, because compiled callbacks never check
 

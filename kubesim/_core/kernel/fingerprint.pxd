@@ -4,7 +4,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 cdef enum:
-    CACHE_SLOTS = 512
+    CACHE_SLOTS = 512  # shrinks to 1
     INTEGER = 3                     # type tags, which are mixed into a value's hash; the others are in fingerprint.pyx
     TEXT = 6
     SEQUENCE = 8

@@ -16,7 +16,7 @@ import numpy as np
 from kubesim._core.replay.feed import int64_array
 
 cdef enum:
-    RECENT_FACTS = 251  # the number of slots in the cache of parsed Pod specs (``Facts``)
+    RECENT_FACTS = 251  # the number of slots in the cache of parsed Pod specs (``Facts``); shrinks to 1
 
 
 cdef class PodInfoFactory:

@@ -15,7 +15,7 @@ from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from libc.stdint cimport intptr_t
 
 cdef enum:
-    FIFO_SIZE = 16
+    FIFO_SIZE = 16  # shrinks to 1
     PENDING = -1  # the handle of a Wakeup that is pending outside the kernel
 
 

@@ -25,7 +25,7 @@ import numpy as np
 from kubesim._core.api.memo import evict_if_full
 
 cdef enum:
-    PRIORITIES_MAX = 64  # the number of priorities whose results are cached
+    PRIORITIES_MAX = 64  # the number of priorities whose results are cached; shrinks to 1
 
 # The indexes into the second axis of ``amounts_N2W``, exported for Python code.
 FREE, AFTER_PREEMPTION = FREE_PLANE, PREEMPTED_PLANE

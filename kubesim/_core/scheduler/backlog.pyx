@@ -40,7 +40,7 @@ cdef extern from *:
     void prefetch "__builtin_prefetch"(const void *address) noexcept nogil
 
 cdef enum:
-    MANY_ROWS = 16  # after a search that found more changed rows, the next one first tries to do without collecting them
+    MANY_ROWS = 16  # after a search that found more changed rows, the next one first tries to do without collecting them; shrinks to 1
 
 RETRY, GANGS, NO_SLOT, WHOLE_GANG = RETRY_CLASS, GANG_CLASS, EMPTY, ALL_MEMBERS  # the names under which Python code imports these constants
 

@@ -14,7 +14,7 @@ from kubesim._core.scheduler.placement cimport RING_SIZE
 import numpy as np
 
 cpdef enum:
-    LOG_ENTRIES_MAX = 65_536
+    LOG_ENTRIES_MAX = 65_536  # shrinks to 2
 
 
 @cython.final

@@ -36,11 +36,11 @@ from kubesim._core.scheduler.verdicts cimport Mask
 from kubesim._core.api.memo import evict_if_full
 
 cdef enum:
-    RULE_SETS_MAX = 1024
-    FAILURES_MAX = 256  # for each set of node rules
-    RECENT_FITS = 127  # the number of buckets in ``CompiledCycle.recent_fits``
-    PROBED_BUCKETS = 4
-    LIMITS_MAX = 64  # each takes up to about 20 bytes per node and limit
+    RULE_SETS_MAX = 1024  # shrinks to 1
+    FAILURES_MAX = 256  # for each set of node rules; shrinks to 1
+    RECENT_FITS = 127  # the number of buckets in ``CompiledCycle.recent_fits``; shrinks to 1
+    PROBED_BUCKETS = 4  # shrinks to 1
+    LIMITS_MAX = 64  # each takes up to about 20 bytes per node and limit; shrinks to 1
     PLUGIN_FEATURES = HOST_PORTS | STORAGE | DEVICES  # Python plugins supply the steps for these
 
 # Reasons to give up. The ``CycleSource`` returns these and others in place of what it cannot describe.

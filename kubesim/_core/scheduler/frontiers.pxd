@@ -5,7 +5,7 @@ cimport cython
 from libc.stdint cimport int32_t, uint64_t
 
 cdef enum:
-    REFUSED_MAX = 8
+    REFUSED_MAX = 8  # shrinks to 1
 
 
 cdef struct Bound:  # it is followed in memory by its amounts; see ``amounts_of``

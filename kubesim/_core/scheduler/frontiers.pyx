@@ -23,7 +23,7 @@ from libc.string cimport memcpy, memmove
 
 cdef enum:
     MISSES_MIN = 6  # building a frontier costs about as much as this many misses
-    BLOCK_BYTES = 4096  # the least that is allocated at once
+    BLOCK_BYTES = 4096  # the least that is allocated at once; shrinks to 1
 
 include "frontier_drafts.pxi"
 

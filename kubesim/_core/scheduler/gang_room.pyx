@@ -21,7 +21,7 @@ from kubesim._core.scheduler.slots cimport fits
 import numpy as np
 
 cdef enum:
-    REFUSALS_MAX = 32  # a longer list would cost more than it saves
+    REFUSALS_MAX = 32  # a longer list would cost more than it saves; shrinks to 1
 
 
 @cython.final

@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod
 
 cdef enum:
-    INITIAL_CAPACITY = 16
+    INITIAL_CAPACITY = 16  # shrinks to 1
 
 
 @cython.final

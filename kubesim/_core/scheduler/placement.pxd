@@ -3,7 +3,7 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 cdef enum:
-    RING_SIZE = 4096  # the number of recent row changes that ``Rows.ring`` keeps
+    RING_SIZE = 4096  # the number of recent row changes that ``Rows.ring`` keeps; shrinks to 2
     COLUMNS_MAX = 60  # the most resources in a ``Demand``; each needs one of the bits 1-60 in the result of a ``FitKernel``
 
 

@@ -27,7 +27,7 @@ from kubesim._core.scheduler.waiting cimport Cohort, Ordering, QueuedPod, Unsche
 from kubesim._core.scheduler import waiting as places
 
 cdef enum:
-    FLIGHT_EVENTS_MAX = 1024  # recorded events that no Pod in flight needs are dropped once there are more than this
+    FLIGHT_EVENTS_MAX = 1024  # recorded events that no Pod in flight needs are dropped once there are more than this; shrinks to 1
 
 cdef str ANY_EVENT = "any event"
 cdef int64_t SECOND = 1_000_000_000

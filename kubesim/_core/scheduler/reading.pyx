@@ -20,7 +20,7 @@ cdef extern from "Python.h":
     void PyObject_GC_UnTrack(void *container)
 
 cdef enum:
-    WORKLOADS_MAX = 8192  # the most sets of labels for which ``PodCopier`` keeps a Pod
+    WORKLOADS_MAX = 8192  # the most sets of labels for which ``PodCopier`` keeps a Pod; shrinks to 1
 
 # The non-scalar spec fields that plugins read. Pods that differ only in other fields, such as hostname, share one parsed spec.
 cdef tuple REQUEST_FIELDS = ("containers", "initContainers", "overhead", "resources")  # equal in all Pods of a DaemonSet or StatefulSet

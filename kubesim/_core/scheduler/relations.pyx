@@ -19,8 +19,8 @@ from kubesim._core.scheduler.steps import AffinityFilter, AffinityScore, AntiAff
 from kubesim._core.api.memo import evict_if_full
 
 cdef enum:
-    PLANS_MAX = 16384
-    TOPOLOGIES_MAX = 256  # each takes about 20 bytes per node
+    PLANS_MAX = 16384  # shrinks to 1
+    TOPOLOGIES_MAX = 256  # each takes about 20 bytes per node; shrinks to 1
 
 cdef str HOSTNAME = "kubernetes.io/hostname", HARD = "DoNotSchedule", SOFT = "ScheduleAnyway"
 cdef str REQUIRED_AFFINITY = "required affinity", REQUIRED_ANTI_AFFINITY = "required anti-affinity"  # values of ``AffinityTerm.kind``

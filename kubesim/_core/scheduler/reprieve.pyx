@@ -34,8 +34,8 @@ cdef enum:  # the offsets within one Pod's part of ``EvictablePods.pod_fields``
     PRIORITY, START, REQUESTS
 
 cdef enum:
-    PRIORITIES_MAX = 16      # how many preemptor priorities are cached
-    INSERTION_SORT_MAX = 48  # longer lists of Pods are sorted with ``list.sort``
+    PRIORITIES_MAX = 16      # how many preemptor priorities are cached; shrinks to 1
+    INSERTION_SORT_MAX = 48  # longer lists of Pods are sorted with ``list.sort``; shrinks to 1
 
 cdef struct Rank:  # a Pod with its sort key
     int64_t priority

@@ -19,8 +19,8 @@ import numpy as np
 from kubesim._core.api.memo import evict_if_full
 
 cdef enum:
-    GROUP_CACHE_SIZE = 31  # the number of entries in the cache of recently used groups
-    PRIORITIES_MAX = 64    # the number of priorities whose ``LowerPods`` are kept
+    GROUP_CACHE_SIZE = 31  # the number of entries in the cache of recently used groups; shrinks to 1
+    PRIORITIES_MAX = 64    # the number of priorities whose ``LowerPods`` are kept; shrinks to 1
 
 
 cdef class LowerPods:

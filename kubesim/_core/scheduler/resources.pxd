@@ -9,7 +9,7 @@ from kubesim._core.scheduler.kernels cimport Amounts, Kernels, Query, Totals
 from kubesim._core.scheduler.placement cimport Demand, Rows
 
 cdef enum:
-    FINGERPRINTS_MAX = 512  # the size of the hash table ``ResourceScores.recent_fingerprints``
+    FINGERPRINTS_MAX = 512  # the size of the hash table ``ResourceScores.recent_fingerprints``; shrinks to 1
 
 
 cdef class Column:  # a result for each row; an integer argument named ``column`` is instead a resource's index in the table

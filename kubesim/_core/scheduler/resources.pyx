@@ -44,11 +44,11 @@ from kubesim._core.api.memo import evict_if_full
 cdef enum:
     NOMINAL_COLUMNS = 2  # the table's first resources, cpu and memory, which alone have defaults for missing requests
     FIXED_COLUMNS = 3    # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
-    COMMON_COLUMNS = 32  # the table's later resources are copied only once a Pod needs them: each node may name its own
-    RESOURCES_MAX = 128  # with more copies than this, those of the later resources are dropped
-    RECENT_MAX = 128     # the size of the caches ``cached_totals`` and ``bases``
+    COMMON_COLUMNS = 32  # the table's later resources are copied only once a Pod needs them: each node may name its own; shrinks to 3
+    RESOURCES_MAX = 128  # with more copies than this, those of the later resources are dropped; shrinks to 3
+    RECENT_MAX = 128     # the size of the caches ``cached_totals`` and ``bases``; shrinks to 1
     RECURRING = 2        # requests get their own column of totals once they have recurred this often
-    FEW_CHANGES = 16     # up to this many, the list of changes is followed, instead of searching the blocks for them
+    FEW_CHANGES = 16     # up to this many, and at most RING_SIZE, are read from the ring instead of the blocks; shrinks to 1
     WEIGHTS_MAX = 6000   # the sum of the resources' weights in NodeResourcesFit; upstream allows 100 for each
 
 # Python code cannot see C constants, so it imports them under these names.

@@ -20,7 +20,7 @@ from kubesim._core.api.memo import evict_if_full
 from kubesim._core.scheduler.steps import Reject
 
 cpdef enum:
-    CACHED_ARRAYS_MAX = 256
+    CACHED_ARRAYS_MAX = 256  # shrinks to 1
 
 # These are looked up once, and not for each Pod.
 cdef object BOOL = np.dtype(np.bool_), INT64 = np.dtype(np.int64), FLOAT64 = np.dtype(np.float64)

@@ -30,7 +30,7 @@ from kubesim._core.scheduler.resources cimport ResourceScores, TotalsColumn
 from numpy import bool_ as BOOL, empty, zeros
 
 cdef enum:
-    SUMS_POOL_MAX = 16  # the most results that ``sum_by_domain`` caches; further calls in a cycle share the last one
+    SUMS_POOL_MAX = 16  # the most results that ``sum_by_domain`` caches; further calls in a cycle share the last one; shrinks to 1
 
 
 cdef class Step:

@@ -21,7 +21,7 @@ cdef extern from *:
     uint64_t heap_priority "kubesim_weight"(uint64_t value) noexcept nogil
 
 cdef enum:
-    INITIAL_SLOT_COUNT = 64
+    INITIAL_SLOT_COUNT = 64  # shrinks to 1
 
 
 cdef class Slots:

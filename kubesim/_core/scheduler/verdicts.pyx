@@ -9,8 +9,8 @@ from libc.stdint cimport int16_t, int64_t
 import numpy as np
 
 cdef enum:
-    RECENT_BITS = 6
-    RECENT_SIZE = 64  # 2 ** RECENT_BITS: the number of slots in the table of recently seen codes
+    RECENT_BITS = 6  # shrinks to 0
+    RECENT_SIZE = 64  # 2 ** RECENT_BITS: the number of slots in the table of recently seen codes; shrinks to 1
 
 
 cdef class Mask:

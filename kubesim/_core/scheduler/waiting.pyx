@@ -20,7 +20,7 @@ from kubesim._core.scheduler.slots cimport EMPTY
 from operator import attrgetter
 
 cdef enum:
-    GAPS_MIN = 32  # the entries are compacted when they have more gaps than this, and more gaps than entries
+    GAPS_MIN = 32  # the entries are compacted when they have more gaps than this, and more gaps than entries; shrinks to 1
 
 # The values of ``QueuedPod.place``, which says in which part of the queue an entry is.
 GONE = "gone"  # not in the queue

@@ -9,7 +9,7 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 
 cdef enum:
-    LEAF_MAX = 256
+    LEAF_MAX = 256  # a multiple of 32, the largest group of a search in a leaf; shrinks to 32
 
 ctypedef struct Leaf:
     int32_t count

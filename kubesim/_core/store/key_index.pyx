@@ -41,9 +41,9 @@ cdef extern from *:
 
 cdef enum:
     SLOT_MAX = 0x7FFFFFFF
-    MAPPED_ENTRIES_MIN = 16384  # hash tables of at least this size are allocated with mmap
-    LEAF_SMALL = 64  # a leaf with fewer keys is merged with a neighbour, if they have at most MERGED_MAX keys together
-    MERGED_MAX = 192
+    MAPPED_ENTRIES_MIN = 16384  # hash tables of at least this size are allocated with mmap; shrinks to 32
+    LEAF_SMALL = 64  # a leaf with fewer keys is merged with a neighbour, if they have at most MERGED_MAX keys together; shrinks to 8
+    MERGED_MAX = 192  # shrinks to 24
 
 
 cdef inline int compare(const char* a, Py_ssize_t a_size, const char* b, Py_ssize_t b_size) noexcept nogil:

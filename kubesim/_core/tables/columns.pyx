@@ -19,7 +19,7 @@ cdef enum:
     DIGITS_MAX = 15
     ASCII_MAX = 127
     NAME_LENGTH_MAX = 63
-    RECENT_COUNT = 1021
+    RECENT_COUNT = 1021  # shrinks to 1
     SHORT_CELL_BYTES = 16
 
 

@@ -21,7 +21,7 @@ from kubesim._core.tables.stranded cimport PodShapes
 
 import numpy as np
 
-cdef Py_ssize_t SHORT_LENGTH_MAX = 1024  # for so few instants, writing a constant each time is quicker than broadcasting it
+cdef Py_ssize_t SHORT_LENGTH_MAX = 1024  # for so few instants, writing a constant each time is quicker than broadcasting it; shrinks to 1
 
 cpdef enum:  # the columns O; ALLOCATABLE is the first of one for each resource
     PRESENT, READY, PRICE, ALLOCATABLE
