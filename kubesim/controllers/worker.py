@@ -22,6 +22,8 @@ from kubesim.client.informer import ADDED, DELETED, Informer, triggered_by
 from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.contract import Attempt, Controller, ControllerBase, Mapper, RecordEvent, Requeue
 from kubesim.controllers.discovery import Discovery
+from kubesim.controllers.rounds import Rounds
+from kubesim.errors import Standstill
 from kubesim.kernel import Kernel, Wakeup
 from kubesim.types import Object
 
@@ -61,6 +63,7 @@ class Worker:
         self.user: str = controller.name  # the user name in its API requests
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
         self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``enqueue_batched``
+        self._rounds: Rounds | None = None  # the rounds in a row that have left keys in the queue
         self._is_running = False
         self._is_connected = False  # whether the event handlers are registered
 
@@ -74,6 +77,11 @@ class Worker:
     def reconcile_count(self) -> int:
         """How many reconciles have run."""
         return self.loop.reconcile_count
+
+    @property
+    def culprit_name(self) -> str:
+        """What the kernel's limit at one instant calls this worker's events."""
+        return self.user
 
     @property
     def is_busy(self) -> bool:
@@ -181,6 +189,20 @@ class Worker:
         """Reconcile the keys that are ready now."""
         if self._is_running and self.loop.process():
             self.wakeup.set()
+            self._count_round()
+        else:
+            self._rounds = None
+
+    def _count_round(self) -> None:
+        """Count a round that has left keys in the queue. Raises Standstill if such rounds do not end; the simulation can go on."""
+        key_count = len(self.queue)
+        if self._rounds is None or self._rounds.has_progressed(self.kernel.now_ns, key_count):
+            self._rounds = Rounds(self.kernel.now_ns, key_count)
+        self._rounds.add(key_count)
+        if self._rounds.are_endless:
+            work = f"has requeued {key_count:,} keys {self._rounds.count:,} times, such as {self.queue.keys[0]!r}"
+            self._rounds = None
+            raise Standstill.of(self.user, work)
 
     def enqueue_batched(self, key: str) -> None:
         """Enqueue a key after the controller's ``batch_period_ns``, so that all changes in that time cause one reconcile."""

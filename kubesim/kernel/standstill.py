@@ -3,7 +3,7 @@
 An honest burst is proportional to the size of the simulation, and so is the limit. It is fixed early in the burst, because an endless loop
 may also create objects without end. Only a sample of the events is examined.
 
-A cluster has three such limits, of which this module enforces the first:
+A cluster has four such limits, of which this module enforces the first:
 
 - Events at one instant of virtual time: 100,000, plus 100 for each object or timer. More count as an endless loop: ``NotConverged``
   names the component, or ``Standstill`` does outside a cluster.
@@ -11,6 +11,8 @@ A cluster has three such limits, of which this module enforces the first:
   loop, and ``NotConverged`` names the callback.
 - Failed bindings and activations by plugins at one instant, while nothing else changes: 1,000, plus 20 for each pending Pod. More count
   as an endless loop.
+- Requeues by one controller at one instant, while its queue gets no shorter: 1,000 rounds over the queue, and also 500,000 reconciles
+  (controllers/rounds.py). More count as an endless loop, and ``NotConverged`` names the controller.
 """
 
 from collections import Counter
@@ -67,4 +69,5 @@ def culprit_of(function: object, arguments: tuple[object, ...] = ()) -> str:
     if not module.startswith("kubesim."):
         return f"{module}.{name}"
     package = module.removeprefix("kubesim.").removeprefix("_core.").partition(".")[0]
-    return f"{COMPONENTS.get(package, package)} ({name})"
+    part = getattr(owner, "culprit_name", name)  # one method runs all controllers, so its owner says which
+    return f"{COMPONENTS.get(package, package)} ({part})"

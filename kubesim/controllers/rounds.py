@@ -1,0 +1,34 @@
+"""Detect a controller that requeues many keys without end at one instant.
+
+A *round* reconciles all queued keys in one event of the kernel. The kernel's own limit (kernel/standstill.py) counts events, so it ends
+the loop of one key soon, but would take hours for hundreds of keys. This limit counts the reconciles that the kernel does not see: all but
+one of each round.
+"""
+
+# A loop must pass both limits. So one key may count down for as long as the kernel allows, and any number of keys may take many steps.
+ROUNDS_MAX = 1_000  # the longest chain of a built-in controller is that of a claim with 256 stale reservations
+RECONCILES_MAX = 500_000
+
+
+class Rounds:
+    """Counts a worker's rounds in a row that leave keys in its queue. The first was at ``start_ns``, and left ``key_count`` keys."""
+
+    def __init__(self, start_ns: int, key_count: int) -> None:
+        self.count = 0
+        self._start_ns = start_ns
+        self._first_key_count = key_count
+        self._reconcile_count = 0
+
+    def has_progressed(self, now_ns: int, key_count: int) -> bool:
+        """Whether time has passed, or fewer keys are left than at first. A queue cannot get shorter without end."""
+        return now_ns != self._start_ns or key_count < self._first_key_count
+
+    def add(self, key_count: int) -> None:
+        """Count a round that has left ``key_count`` keys."""
+        self.count += 1
+        self._reconcile_count += key_count - 1
+
+    @property
+    def are_endless(self) -> bool:
+        """Whether the rounds have passed both limits."""
+        return self.count > ROUNDS_MAX and self._reconcile_count > RECONCILES_MAX
