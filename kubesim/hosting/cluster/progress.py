@@ -36,6 +36,7 @@ class Progress:
     Attributes:
         count: The number of changes so far.
         time_ns: The time of the last one.
+        write_count: The number of writes so far, whether or not they were changes.
         revision: The revision of the last write that counted.
         collected_count: How many objects the garbage collector has deleted.
         recent_writes: The time, the user and the object of the last writes that counted.
@@ -44,6 +45,7 @@ class Progress:
 
     def __init__(self, users: Container[str], time_ns: int) -> None:
         self.count = 0
+        self.write_count = 0
         self.revision = 0
         self.collected_count = 0
         self.time_ns = time_ns
@@ -54,6 +56,7 @@ class Progress:
 
     def __call__(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Observe one write."""
+        self.write_count += 1
         if request.resource in NOISY_RESOURCES:
             return
         if request.user == GARBAGE_COLLECTOR:

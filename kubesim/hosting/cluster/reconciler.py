@@ -5,6 +5,7 @@ It also detects hot loops, and tracks which requeues the simulation must wait fo
 
 import inspect
 import traceback
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
@@ -28,7 +29,9 @@ from kubesim.types import Object
 Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]  # maps a watched object to the (namespace, name) pairs to reconcile
 WORK = "the reconcile"
 HOT_LOOP_GAP_NS = 50 * MILLISECOND
-HOT_LOOP_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_LOOP_GAP_NS of the previous one, are a hot loop
+# Reconciles of one object, each within HOT_LOOP_GAP_NS of the previous one, are a hot loop once this many may have caused the next: by a
+# write, or by a rapid requeue. The others only follow the cluster, so their number grows with its size.
+HOT_LOOP_RECONCILES = 5_000
 
 
 class _Requeue(NamedTuple):
@@ -78,8 +81,8 @@ class Reconciler(Program):
         self._client = Client(self._connection)
         self._queue: WorkQueue = WorkQueue(self.kernel, self.wakeup.set)
         self._pending_watches = list(self._handlers)
-        self._pending_mappings: list[tuple[Mapper, Object]] = []
-        self._rapid_reconciles: dict[str, tuple[int, int]] = {}  # key -> (time of its last reconcile, number of rapid reconciles in a row)
+        self._pending_mappings: deque[tuple[Mapper, Object]] = deque()
+        self._rapid_reconciles: dict[str, tuple[int, int]] = {}  # key -> (time of its last reconcile, count towards a hot loop)
         if self._connection.is_remote:  # requests cross the simulated network, so starting the watches would block
             self.wakeup.set()
         else:
@@ -134,7 +137,7 @@ class Reconciler(Program):
                 mapper, obj = self._pending_mappings[0]
                 for namespace, name in mapper(self._client, copy(obj)):
                     self._queue.add(meta.key(namespace, name))
-                del self._pending_mappings[0]
+                self._pending_mappings.popleft()
         except ApiError as error:
             self.last_error = _traceback_of(error)
             self.kernel.after(SECOND, self.wakeup.set)
@@ -144,16 +147,17 @@ class Reconciler(Program):
     def _work(self) -> None:
         if self._connection is None or self.is_paused:
             return
+        writes_before = self._supervisor.progress.write_count  # a mapping function may write too
         try:
             if self._start_watches_and_map_events(self._connection) and self._queue:
                 self.had_multiple_queued |= len(self._queue) > 1
                 if self._supervisor.shuffles_work:  # take a random key next, as if there were several workers
                     self._queue.keys.rotate(self.kernel.rng(f"{self.name}/order").below(len(self._queue)))
-                self._reconcile_next(self._connection, self._queue)
+                self._reconcile_next(self._connection, self._queue, writes_before)
         except Crashed:  # the controller was killed in the middle of its work
             pass
 
-    def _reconcile_next(self, connection: Connection, queue: WorkQueue) -> None:
+    def _reconcile_next(self, connection: Connection, queue: WorkQueue, writes_before: int) -> None:
         key = queue.get()
         changes_before = self._change_count
         error_count = connection.transient_error_count
@@ -173,18 +177,20 @@ class Reconciler(Program):
             if queue:
                 self.wakeup.set()
         if not connection.is_closed:
-            self._requeue(key, result, changes_before, has_failed=connection.transient_error_count > error_count)
-            self._check_hot_loop(key)
+            delay_ns = self._requeue(key, result, changes_before, has_failed=connection.transient_error_count > error_count)
+            has_written = self._supervisor.progress.write_count != writes_before
+            self._check_hot_loop(key, may_cause_next=has_written or 0 < delay_ns < HOT_LOOP_GAP_NS)
 
     def _is_live(self, connection: Connection, key: str) -> bool:
         """Return whether the object exists and is not terminating. Otherwise a success does not show that an earlier error is fixed."""
         obj = connection.informer(self._resource.name).objects.get(key)
         return obj is not None and not meta.is_terminating(obj)
 
-    def _requeue(self, key: str, result: Any, changes_before: int, has_failed: bool) -> None:
+    def _requeue(self, key: str, result: Any, changes_before: int, has_failed: bool) -> int:
         """Requeue a key according to the result of its reconcile: True retries with back-off, and a duration requeues after that time.
 
         ``changes_before`` is ``_change_count`` from before the reconcile. ``has_failed`` means that an API request had a transient error.
+        Return the duration, or 0 if the result is none.
         """
         now_ns, requeue = self.kernel.now_ns, self._requeues.get(key)
         is_idle_poll = False
@@ -195,7 +201,7 @@ class Reconciler(Program):
             # Cancel any earlier timed requeue. It is a background timer, so the cluster would count as idle while the retry is pending.
             self._queue.set_after(key, delay_ns=None)
             self._queue.add_rate_limited(key)
-            return
+            return 0
         if self._queue.retries(key):  # a success after failures: cancel the pending retry and reset the back-off
             self._queue.set_after(key, delay_ns=None)
             self._queue.forget(key)
@@ -206,11 +212,15 @@ class Reconciler(Program):
                 is_rapid = delay_ns < HOT_LOOP_GAP_NS  # convergence waits for rapid polls, so that they are detected as a hot loop
                 requeue = _Requeue(now_ns + delay_ns, is_idle_poll and not is_rapid, changes_before)
                 self._requeues[key] = min(self._requeues.get(key, requeue), requeue)  # keep the one that is due first
+        return delay_ns
 
-    def _check_hot_loop(self, key: str) -> None:
+    def _check_hot_loop(self, key: str, may_cause_next: bool) -> None:
         last_ns, count = self._rapid_reconciles.pop(key, (0, 0))
         is_watch_delayed = self._supervisor.faults.watch_delay_until_ns > self.kernel.now_ns
-        count = count + 1 if self.kernel.now_ns - last_ns < HOT_LOOP_GAP_NS and not is_watch_delayed else 1
+        if self.kernel.now_ns - last_ns >= HOT_LOOP_GAP_NS or is_watch_delayed:
+            count = 0
+        if may_cause_next:
+            count += 1
         if count >= HOT_LOOP_RECONCILES:
             raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")
         self._rapid_reconciles[key] = self.kernel.now_ns, count
