@@ -50,5 +50,13 @@ def test_the_narrow_search_gets_other_cases_with_each_seed(monkeypatch, capsys):
     assert "passed; narrow: 1 cases" in capsys.readouterr().out
 
 
+def test_convergence_also_runs_with_shrunk_caches():
+    assert soak_properties.SHRUNK_CACHES in soak_properties.parse([]).paths
+    command = soak_properties.command_of(soak_properties.SHRUNK_CACHES, "seeds", 1)
+    assert "tests.determinism.shrunk" in command
+    done = subprocess.run([*command, "-k", "last_image"], cwd=soak_properties.ROOT, capture_output=True, text=True, check=False)
+    assert "1 passed" in done.stdout
+
+
 def test_the_properties_outside_the_core_get_new_seeds_too():
     assert {"tests/results/test_serving.py", "tests/property/controllers/test_cron_jobs.py"} <= set(soak_properties.parse([]).paths)

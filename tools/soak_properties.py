@@ -1,7 +1,8 @@
 """Run properties with one new seed after another: ``python -m tools.soak_properties --seconds 600``.
 
 Each path runs in a process of its own, because what hypothesis draws also depends on the modules that are imported.
-The path ``tools/narrow_search.py`` runs that search.
+The path ``tools/narrow_search.py`` runs that search, and ``tests/determinism/shrunk.py`` the property of convergence with
+one entry in every cache.
 A failure is printed with the command that repeats it, and gives the exit status 1.
 """
 
@@ -20,6 +21,8 @@ ROOT = Path(__file__).parent.parent
 REPORT_LINES = 80
 PYTHON = os.path.relpath(sys.executable, ROOT)
 NARROW_SEARCH = "tools/narrow_search.py"
+SHRUNK_CACHES = "tests/determinism/shrunk.py"
+CONVERGENCE = "tests/property/test_convergence.py"
 NARROW_CPU_SECONDS = 60
 NARROW_CASES_MAX = 10**6  # of one search, so that the next seed repeats none
 
@@ -28,7 +31,8 @@ def command_of(path: str, profile: str, seed: int) -> list[str]:
     """Return the command that runs the tests of a path with one seed."""
     if path == NARROW_SEARCH:
         return [PYTHON, "-m", "tools.narrow_search", f"--seconds={NARROW_CPU_SECONDS}", f"--first={seed * NARROW_CASES_MAX}"]
-    command = [PYTHON, "-m", "pytest", path, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
+    selection = ["-p", "tests.determinism.shrunk", CONVERGENCE] if path == SHRUNK_CACHES else [path]
+    command = [PYTHON, "-m", "pytest", *selection, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
     return [*command, "--infrequent-gc", "-o", "faulthandler_timeout=7200"]  # shrinking a failure takes long
 
 
@@ -50,8 +54,8 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=600.0, help="wall time; the seed that is under way then is finished")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**9), help="the first seed; by default a random one")
     parser.add_argument("--profile", choices=("seeds", "soak"), default="seeds", help="soak draws ten times the examples of make test")
-    default_paths = (*SEEDED_PROPERTIES, NARROW_SEARCH, *other_properties(ROOT))
-    paths_help = "by default, the core properties, the correct machines, the narrow search, and then the other properties"
+    default_paths = (*SEEDED_PROPERTIES, SHRUNK_CACHES, NARROW_SEARCH, *other_properties(ROOT))
+    paths_help = "by default, the core properties, the correct machines, shrunk caches, the narrow search, and then the other properties"
     parser.add_argument("paths", nargs="*", default=default_paths, help=paths_help)
     options = parser.parse_args(arguments)
     if options.seconds <= 0:

@@ -17,7 +17,7 @@ __all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "is_object", "to_json_typ
 
 DEPTH_MAX = 128
 VALUES_MAX = 5_000_000  # the most values that one object may contain
-CACHED_CONTAINERS_MAX = 1 << 16  # the most dicts and lists that an interner caches
+CACHED_CONTAINERS_MAX = 65_536  # the most dicts and lists that an interner caches; shrinks to 1
 JSON_TYPES = (dict, list, str, int, float, bool, type(None))
 
 

@@ -29,7 +29,7 @@ RESOURCE = "controllerrevisions.apps"
 HASH_LABEL = "controller.kubernetes.io/hash"  # the label of a ControllerRevision that has the hash of its data
 REVISION_HASH_LABEL = "controller-revision-hash"  # the label that identifies a Pod's revision
 NAME_PREFIX_LENGTH_MAX = 223  # as upstream: leaves room for the hash in a name of at most 253 characters
-CACHED_OWNERS_MAX = 4096  # above this size, ``CurrentRevisionCache`` drops its oldest entry
+CACHED_OWNERS_MAX = 4096  # above this size, ``CurrentRevisionCache`` drops its oldest entry; shrinks to 1
 
 
 @reads_fields("metadata.ownerReferences")  # the informer skips updates that leave this field unchanged

@@ -17,7 +17,7 @@ from kubesim.observe.pod_outcome import PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
 from kubesim.types import Object, OrderedSet
 
-ARCHIVE_BATCH_SIZE = 256  # the records of removed Pods are compressed in batches of this size
+ARCHIVE_BATCH_SIZE = 256  # the records of removed Pods are compressed in batches of this size; shrinks to 1
 _history_of = attrgetter("created_ns", "initial", "bound_ns", "ready_ns", "ended_ns", "resizes", "number")  # in the constructor's order
 
 

@@ -13,12 +13,12 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kubesim._core.api.memo import IdentityMemo
 from kubesim.api.errors import ApiError
 from kubesim.api.field import quote
 from kubesim.api.fields.ownership import Claim, Claims
 from kubesim.api.fields.paths import Path, from_fields, shown, to_fields
 from kubesim.api.fields.versions import as_served, as_stored
+from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"

@@ -81,7 +81,7 @@ from kubesim.types import Object
 RESOURCE = "daemonsets.apps"
 BURST_REPLICAS = 250  # the most Pods that one sync creates, and the most that it deletes
 BACKOFF_NS, BACKOFF_NS_MAX = SECOND, 15 * MINUTE
-CACHED_TEMPLATES_MAX = 1024
+CACHED_TEMPLATES_MAX = 1024  # shrinks to 1
 
 
 # The decorators skip this function while there are no DaemonSets, and for Node events that cannot affect a DaemonSet.

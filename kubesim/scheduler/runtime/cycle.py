@@ -26,7 +26,7 @@ from kubesim.scheduler.framework.scored import scores_of
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state import Ints, PodInfo
 
-STATES_MAX = 128
+STATES_MAX = 128  # shrinks to 1
 CHANGED_ROWS_SHARE = 64  # if more than 1/64 of the rows changed, diagnose all rows again
 
 

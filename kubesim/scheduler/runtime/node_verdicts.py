@@ -27,7 +27,7 @@ from kubesim.scheduler.state import Bools, Ints, NodeTable, PodInfo
 
 NODE_RULE_PLUGINS = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may override any method
 CACHED_RULE_SETS_MAX = 256
-CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than evaluating row by row
+CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than evaluating row by row; shrinks to 1
 # A row's verdict is PASSED, NO_NODE, or CODES_PER_FILTER * (the index of the first filter that rejects it) + that filter's reason code.
 PASSED = 0
 NO_NODE = -1  # the row has no Node, or PreFilter rejected the Pod

@@ -24,7 +24,7 @@ PortKey = tuple[str, str, int]  # (ip, protocol, port)
 DEFAULT_SCHEDULER_NAME = "default-scheduler"
 ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Labels = {}
-SPEC_CACHE_ENTRIES_MAX = 16384  # the most entries in a cache of parsed specs
+SPEC_CACHE_ENTRIES_MAX = 16384  # the most entries in a cache of parsed specs; shrinks to 1
 NODE_LOCAL_VOLUME_TYPES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
 # The bits of ``PodFacts.features``, which say what a Pod uses. The scheduler skips a built-in plugin for Pods without that plugin's bit.
 HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = map(

@@ -27,7 +27,7 @@ from kubesim.server.apiserver.encoding.media import (
 from kubesim.server.apiserver.responses import Response, text_response
 
 GET_ONLY_PATHS = frozenset(("/version", "/api", "/api/v1", "/.well-known/openid-configuration", "/openid/v1/jwks"))
-CACHED_DOCUMENTS_MAX = 1000
+CACHED_DOCUMENTS_MAX = 1000  # shrinks to 1
 AGGREGATED_PARAMETERS = f"g={DISCOVERY_GROUP};v=v2;as={DISCOVERY_LIST}"
 
 

@@ -32,7 +32,7 @@ IMAGE = "trace:1"
 RUN_FOR = "kubesim.dev/run-for"  # the annotation that sets how long a simulated Pod runs
 OWNER_ANNOTATION = "kubesim.dev/owner"  # the user or team that submitted the job
 PODS_MAX = 30_000_000
-SPECS_CACHED = 4096
+SPECS_CACHED = 4096  # shrinks to 1
 COMPACT_LENGTH_MIN = 4096  # in a shorter array, saving memory is not worth the time
 
 

@@ -21,7 +21,7 @@ from kubesim.server.apiserver.auth.users import CREDENTIAL_ID_KEY, SERVICE_ACCOU
 from kubesim.types import Object
 
 CACHE_TTL_NS = 10 * SECOND
-CACHE_ENTRIES_MAX = 4096
+CACHE_ENTRIES_MAX = 4096  # shrinks to 1
 LEEWAY_SECONDS = 60
 BINDABLE_RESOURCES = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
 # PyJWT's own checks are off: times must be compared with the cluster's clock, and the expected audience depends on the caller.

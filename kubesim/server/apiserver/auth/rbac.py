@@ -18,7 +18,7 @@ GROUP = "rbac.authorization.k8s.io"
 ROLES, CLUSTER_ROLES = f"roles.{GROUP}", f"clusterroles.{GROUP}"
 BINDINGS, CLUSTER_BINDINGS = f"rolebindings.{GROUP}", f"clusterrolebindings.{GROUP}"
 RESOURCES = frozenset((ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS))
-CACHED_USERS_MAX = 10_000
+CACHED_USERS_MAX = 10_000  # shrinks to 1
 
 
 class Attributes(NamedTuple):

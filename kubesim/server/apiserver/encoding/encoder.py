@@ -21,7 +21,7 @@ from kubesim.server.apiserver.encoding.media import JSON, YAML
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.types import Object
 
-CACHE_ENTRIES_MAX = 200_000
+CACHE_ENTRIES_MAX = 200_000  # shrinks to 1
 SPECS_MAX = 4096
 OPTIONS = orjson.OPT_NON_STR_KEYS
 SORTED_OPTIONS = OPTIONS | orjson.OPT_SORT_KEYS  # Go holds custom resources as maps, whose keys it sorts

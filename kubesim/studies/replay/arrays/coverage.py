@@ -30,7 +30,7 @@ from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.workload.traces.trace import Trace
 
 TABLE = "SteppedReplay.table"  # a value of ``decisions``: the caller chooses nodes, and reads the scheduler's own node table
-PLANS_MAX = 16  # how many plans one ``FixedNodes`` caches
+PLANS_MAX = 16  # how many plans one ``FixedNodes`` caches; shrinks to 1
 # The array loop needs about 70 bytes for each *cell*, which is one more priority on one node. Above 5 MB, it is used only if its smaller
 # Pod records save as much memory as the cells take.
 CELLS_MAX = 2**16

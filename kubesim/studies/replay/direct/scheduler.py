@@ -25,7 +25,7 @@ from kubesim.studies.replay.trace_pods import TracePods, status_of
 from kubesim.types import Object
 from kubesim.workload.traces.trace import Trace
 
-MESSAGES_CACHED = 4096
+MESSAGES_CACHED = 4096  # shrinks to 1
 
 
 class _WaitReasonNumbers(dict[str, int]):
