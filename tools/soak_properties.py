@@ -31,8 +31,8 @@ def command_of(path: str, profile: str, seed: int) -> list[str]:
     """Return the command that runs the tests of a path with one seed."""
     if path == NARROW_SEARCH:
         return [PYTHON, "-m", "tools.narrow_search", f"--seconds={NARROW_CPU_SECONDS}", f"--first={seed * NARROW_CASES_MAX}"]
-    selection = ["-p", "tests.determinism.shrunk", CONVERGENCE] if path == SHRUNK_CACHES else [path]
-    command = [PYTHON, "-m", "pytest", *selection, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
+    program = ["tests.determinism.shrunk", CONVERGENCE] if path == SHRUNK_CACHES else ["pytest", path]
+    command = [PYTHON, "-m", *program, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
     return [*command, "--infrequent-gc", "-o", "faulthandler_timeout=7200"]  # shrinking a failure takes long
 
 

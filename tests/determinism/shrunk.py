@@ -1,6 +1,6 @@
-"""Importing this module, before kubesim, gives every cache of the process one entry: ``pytest -p tests.determinism.shrunk PATH``.
+"""Importing this module, before kubesim, gives every cache of the process one entry.
 
-A cache is shrunk in one of two ways:
+``python -m tests.determinism.shrunk ARGUMENTS...`` runs pytest in such a process. A cache is shrunk in one of two ways:
 
 - It is built with a helper of ``kubesim/api/memo.py``, with ``ContentCache``, or with a bounded ``lru_cache``.
 - The comment of its size ends in "shrinks to N". For a compiled source, that takes the checked build.
@@ -70,3 +70,9 @@ def shrink_helpers():
 shrink_marked_sizes()
 shrink_lru_caches()
 shrink_helpers()
+
+if __name__ == "__main__":
+    import pytest
+
+    # To rewrite assertions, pytest would load kubesim's modules itself, with their usual sizes.
+    sys.exit(pytest.main(["--assert=plain", *sys.argv[1:]]))

@@ -28,7 +28,7 @@ from kubesim._core.scheduler.memory cimport allocate
 import numpy as np
 
 cdef enum:
-    FEW_DOMAINS = 8  # up to this many, each has a set of rows; shrinks to 1
+    FEW_DOMAINS = 8  # up to this many, each has a set of rows
     DIGITS_MAX = 31  # of a positive int32
 
 

@@ -35,7 +35,7 @@ from kubesim._core.scheduler.parts cimport Parts
 from kubesim._core.scheduler.scan cimport Scan, Step
 
 cdef enum:
-    DISTINCT_MAX = 16  # with more distinct raw scores, splitting by each costs more than a score for each row; shrinks to 1
+    DISTINCT_MAX = 16  # with more distinct raw scores, splitting by each costs more than a score for each row
 
 
 # ---- filters -------------------------------------------------------------------------------------------------------------------
