@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from kubesim._core.scheduler.changes import LOG_ENTRIES_MAX
 from kubesim._core.tables.task_events import TaskEvents
 from tests import zygote
 
@@ -23,6 +24,10 @@ def test_every_extension_comes_from_the_checked_build():
     names = ["kubesim._core._cython", *(".".join(source.with_suffix("").parts) for source in sources)]
     assert len(names) > 100
     assert [name for name in names if not Path(import_module(name).__file__).is_relative_to(CHECKED)] == []
+
+
+def test_the_buffers_are_shrunk():
+    assert LOG_ENTRIES_MAX == 2
 
 
 def test_a_read_past_the_end_of_an_array_raises():

@@ -1,7 +1,7 @@
 """With ``KUBESIM_CHECKED=1``, imports the compiled modules from the *checked build* of a checkout.
 
 ``make build-checked`` compiles them a second time, with Cython's run-time checks. An index that is out of bounds then raises an exception,
-where the ordinary build would read the wrong memory.
+where the ordinary build would read the wrong memory. Its caches and buffers have their least valid size, so that tiny inputs overflow them.
 """
 
 from importlib.machinery import EXTENSION_SUFFIXES, ModuleSpec

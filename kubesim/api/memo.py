@@ -3,6 +3,8 @@
 API objects are read-only once sent, and all Pods of a template share one ``containers`` list, so one result serves them all. The cache
 keeps a strong reference to each key, so its id cannot be reused. It is bounded and evicts in insertion order, so results never depend on
 memory addresses. ``evict_if_full`` applies the same eviction to a cache that is an ordinary dict.
+
+No result may depend on the size of a cache, so the tests also run with one entry in each (``tests/determinism/shrunk.py``).
 """
 
 from kubesim._core.api.memo import IdentityMemo, SpecMemo, clear_memos, evict_if_full, eviction_suspended, module_cache
