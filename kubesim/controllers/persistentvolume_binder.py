@@ -7,7 +7,8 @@ A third key, "class NAME", enqueues the unbound claims of a class. The queue hol
 restart.
 
 Binding takes four writes, and survives a crash after any of them. They set the PV's ``claimRef``, the PV's phase, the PVC's ``volumeName``
-and the PVC's phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never bound to two claims.
+and the PVC's phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never bound to two claims. ``FreeVolumes``
+hides a chosen PV from the other claims until the cache shows that write.
 
 Upstream: pkg/controller/volume/persistentvolume/pv_controller.go. Not modelled: the 15 s resync (PV and class events enqueue pending claims
 instead), the recycler, and in-tree provisioners and deleters, except the deleter of host paths under /tmp.
@@ -17,12 +18,13 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from kubesim.api.conditions import is_true
+from kubesim.api.errors import ApiError
 from kubesim.api.kinds.storageclass import default_storage_class, is_default
 from kubesim.api.meta import annotations_of, key_of, phase_of, with_annotations
 from kubesim.apiserver.requests import Request, delete, update, update_status
 from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.confirm import if_gone
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Requeue, Result, View
 from kubesim.controllers.ownership import failure_callback
 from kubesim.controllers.volume import (
     BETA_CLASS,
@@ -44,6 +46,7 @@ from kubesim.controllers.volume import (
     mismatch,
     waits_for_consumer,
 )
+from kubesim.controllers.volume.free_volumes import FreeVolumes
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -60,11 +63,6 @@ def volume_of_unbound_claim(claim: Object) -> tuple[str, ...]:
     """Index function: the PV that a claim asks for by name, and is not bound to yet."""
     name = claim["spec"].get("volumeName")
     return (name,) if name and BIND_COMPLETED not in annotations_of(claim) else ()
-
-
-def class_of_unclaimed_volume(volume: Object) -> tuple[str, ...]:
-    """Index function: the class of a PV that has no ``claimRef``."""
-    return (class_of(volume),) if volume["spec"].get("claimRef") is None else ()
 
 
 def claim_of_volume(volume: Object) -> tuple[str, ...]:
@@ -119,9 +117,10 @@ class PersistentVolumeBinder(ControllerBase):
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
     indexes: Mapping[str, Indexes] = {
         CLAIMS: {"unbound": class_of_unbound_claim, "volume": volume_of_unbound_claim},
-        VOLUMES: {"class": class_of_unclaimed_volume, "claim": claim_of_volume},
+        VOLUMES: {"claim": claim_of_volume},
         "pods": {"claim": claims_of_pod},
     }
+    derived_views = (FreeVolumes,)
 
     def use_queue(self, enqueue: Callable[[str], object]) -> None:
         """Keep the function with which a class enqueues its claims."""
@@ -161,9 +160,9 @@ def sync_unbound_claim(claim: Object, view: View) -> Sequence[Action]:
         if problem:
             text = f'Cannot bind to requested volume "{name}": {problem}'
             return [RecordEvent(claim, "Warning", "VolumeMismatch", text), *_set_claim_phase(claim, "Pending")]
-        return bind(volume, claim)
+        return bind(volume, claim, view)
     if is_bound_to(volume, claim):
-        return bind(volume, claim)
+        return bind(volume, claim, view)
     text = f'volume "{name}" already bound to a different claim.'
     return [RecordEvent(claim, "Warning", "FailedBinding", text), *_set_claim_phase(claim, "Pending")]
 
@@ -173,11 +172,15 @@ def _find_volume(claim: Object, view: View) -> Sequence[Action]:
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
     delayed = waits_for_consumer(storage_class)
-    free = {} if delayed else view.indexed(VOLUMES, "class", class_name)
-    volumes = {**view.indexed(VOLUMES, "claim", key_of(claim)), **free}
-    volume = best_match(claim, volumes.values(), delayed)
+    free = view.derived(FreeVolumes)
+    if free.has_chosen(claim):  # an earlier sync has failed after its first write, and must go on with the same PV
+        return [Requeue()]
+    prebound = view.indexed(VOLUMES, "claim", key_of(claim)).values()
+    volume = best_match(claim, prebound if delayed else [*prebound, *free.candidates(claim)], delayed)
     if volume is not None:
-        return bind(volume, claim)
+        return bind(volume, claim, view)
+    if not delayed and free.may_return(class_name):  # if that write fails, no event would wake this claim
+        return [Requeue()]
     if claim["spec"].get("storageClassName") is None and BETA_CLASS not in annotations_of(claim):
         default = default_storage_class(view.list(CLASSES))
         if default is not None:
@@ -236,7 +239,7 @@ def sync_bound_claim(claim: Object, view: View) -> Sequence[Action]:
         return _mark_lost(claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
     reference = volume["spec"].get("claimRef")
     if reference is None or reference.get("uid") == claim["metadata"]["uid"]:
-        return bind(volume, claim)
+        return bind(volume, claim, view)
     return _mark_lost(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
 
 
@@ -245,7 +248,7 @@ def _mark_lost(claim: Object, reason: str, message: str) -> Sequence[Action]:
     return [*writes, RecordEvent(claim, "Warning", reason, message)] if writes else ()
 
 
-def bind(volume: Object, claim: Object) -> Sequence[Action]:
+def bind(volume: Object, claim: Object, view: View) -> Sequence[Action]:
     """Return the four writes of a binding, each sent after the previous one succeeds. Completed steps are skipped."""
 
     # The steps are defined last to first, since each one refers to the next.
@@ -261,9 +264,18 @@ def bind(volume: Object, claim: Object) -> Sequence[Action]:
         return [RequestBatch(writes, on_success=write_claim_spec)] if writes else write_claim_spec(stored)
 
     updated = _with_claim(volume, claim)
-    if updated is not volume:
-        return [RequestBatch([update(VOLUMES, updated)], on_success=write_volume_status)]
-    return write_volume_status(volume)
+    if updated is volume:
+        return write_volume_status(volume)
+    free = view.derived(FreeVolumes)
+    if free.is_chosen(volume):  # the cached PV is out of date, so the write would get a conflict
+        return [Requeue()]
+    choice = free.choose(volume, claim)
+
+    def on_response(_: Request, response: Object | ApiError) -> Sequence[Action]:
+        free.on_response(choice, response)
+        return ()
+
+    return [RequestBatch([update(VOLUMES, updated)], on_success=write_volume_status, on_response=on_response)]
 
 
 def _with_claim(volume: Object, claim: Object) -> Object:

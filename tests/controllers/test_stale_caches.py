@@ -111,3 +111,46 @@ def test_a_new_controller_marks_the_pods_of_a_node_that_the_last_one_found_dead(
     cluster.run_for("1s").delete("ValidatingAdmissionPolicyBinding", "refuse")
     pods = cluster.run_for("1m").list("Pod")
     assert {pod["spec"]["nodeName"]: get_condition(pod, "Ready")["status"] for pod in pods} == {"node-1": "False", "node-2": "True"}
+
+
+def static_volumes(count):
+    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}, "storageClassName": "manual"}
+    return [make("v1", "PersistentVolume", f"disk-{number}", spec=spec) for number in range(count)]
+
+
+def static_claims(*claim_names):
+    return [make("v1", "PersistentVolumeClaim", name, spec=claim_spec(storageClassName="manual")) for name in claim_names]
+
+
+def claims_by_volume(cluster):
+    return [each["spec"].get("claimRef", {}).get("name") for each in cluster.list("PersistentVolume")]
+
+
+def test_claims_get_different_volumes_while_the_cache_shows_none_as_taken(lag):
+    cluster = Cluster(nodes=1)
+    cluster.apply(static_volumes(3))
+    lag(cluster, "persistentvolumes")
+    for claim in static_claims("a", "b", "c", "d"):
+        cluster.apply(claim)
+        cluster.run_for("1s")
+    assert claims_by_volume(cluster) == ["a", "b", "c"]
+
+
+def test_a_claim_whose_binding_is_half_done_takes_no_second_volume(lag):
+    cluster = Cluster(nodes=1, kubernetes_version="1.35")  # its controllers do not wait for their own writes
+    cluster.apply(static_volumes(2))
+    refuse(cluster, "UPDATE", "persistentvolumeclaims")
+    lag(cluster, "persistentvolumes")
+    cluster.apply(static_claims("a"))
+    assert claims_by_volume(cluster.run_for("10s")) == ["a", None]
+    cluster.delete("ValidatingAdmissionPolicyBinding", "refuse")
+    assert cluster.run_until_converged().get("PersistentVolumeClaim", "a")["spec"]["volumeName"] == "disk-0"
+
+
+def test_a_claim_gets_the_volume_that_another_has_chosen_in_vain():
+    """With three control planes, the second claim is synced before the write for the first has had its response."""
+    cluster = Cluster(nodes=1, control_planes=3)
+    refuse(cluster, "UPDATE", "persistentvolumes", unless="!has(object.spec.claimRef) || object.spec.claimRef.name != 'a'")
+    cluster.apply(static_claims("a", "b"))
+    cluster.run_for("5s").apply(static_volumes(1))
+    assert claims_by_volume(cluster.run_for("5s")) == ["b"]
