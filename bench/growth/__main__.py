@@ -25,6 +25,7 @@ from typing import Any, NamedTuple
 
 import click
 
+from bench.growth.bulk import BULK_WORDS, judge_bulk
 from bench.growth.loads import CHEAP_FEATURES, EVENTS, FEATURES, QUEUE, SHAPES, Load, draws, events_of
 from bench.growth.mixes import MIX_WORDS, judge_mixes
 from bench.growth.nodes import NODES_WORDS, judge_queues
@@ -38,6 +39,7 @@ CPU_SECONDS_MAX = 300  # for one size of a draw
 CONFIRMATION_FACTORS = (2, 4)
 # These stand in place of a shape, and time replays. Each has the function that judges them, and the words that may follow.
 REPLAYS = {"mixes": (judge_mixes, MIX_WORDS), "nodes": (judge_queues, NODES_WORDS), "pairs": (judge_pairs, PAIRS_WORDS)}
+REPLAYS["bulk"] = (judge_bulk, BULK_WORDS)
 WORDS = {"Shapes": [*SHAPES, *REPLAYS], "Features": FEATURES, "Events": EVENTS}
 WORDS |= {f"After {shape}": words for shape, (_, words) in REPLAYS.items()}
 # The functions whose growth ends at a larger size. README.md says where.
@@ -242,6 +244,8 @@ def main(words: tuple[str, ...], seed: int, draw_count: int, pods: int | None, i
     Example: python -m bench growth deployments gates budgets drain --pods 576
 
     The shape "mixes" times long queues of mixed jobs, and --pods then counts jobs: python -m bench growth mixes two_families array
+
+    The shape "bulk" creates, changes and deletes 1,200 and 5,000 objects of each kind: python -m bench growth bulk claims
 
     The shape "nodes" times the batch queues on 400 and 4,000 nodes: python -m bench growth nodes long srtf
 
