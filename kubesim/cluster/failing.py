@@ -11,7 +11,6 @@ from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.durations import Duration
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.selecting import select_nodes
-from kubesim.faults.contract import Fault
 from kubesim.network.links import NodeLinks
 
 if TYPE_CHECKING:
@@ -20,8 +19,6 @@ if TYPE_CHECKING:
     from kubesim.faults.hosts import Hosts
     from kubesim.faults.injector import Injector
     from kubesim.quorum.quorum import Quorum
-
-POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
 class FaultMixin:
@@ -143,17 +140,10 @@ class FaultMixin:
 
         The kubelet reports its status and starts its Pods again. A power fault ends once all the nodes that it names are running.
         """
-        from kubesim.faults.node_sets import named_nodes
-
         select_nodes(self.parts.apiserver, [name])  # raises for an unknown node
         kubelets, node_states = self.parts.kubelets.nodes, self._target.nodes
         node_states.boot(self.parts.kubelets.node(name))
-
-        def is_repaired(fault: Fault) -> bool:
-            names = named_nodes(fault.parameters) if fault.kind.name in POWER_FAULTS else []
-            return name in names and not any(node_states.is_off(kubelets[each]) for each in names if each in kubelets)
-
-        self.faults.end_matching(is_repaired)
+        self.faults.end_power_faults(name, is_off=lambda each: each in kubelets and node_states.is_off(kubelets[each]))
 
     def partition(self, *nodes: str, duration: Duration | None = None) -> int:
         """Disconnect nodes from the apiserver and the other nodes. Returns and raises as ``inject`` does."""

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from kubesim.api.problems import Problem
 from kubesim.faults.api import KINDS as API_KINDS
 from kubesim.faults.contract import Fault, Recurrence, Target, Undo, Victim
+from kubesim.faults.node_sets import nodes_switched_off
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import HORIZON_NS
@@ -34,6 +35,7 @@ class Injector:
     def __init__(self, target: Target) -> None:
         self.target = target
         self._active: dict[int, tuple[Fault, Undo]] = {}  # by number: the fault and the function that undoes it
+        self._power_faults: dict[str, dict[int, Fault]] = {}  # by node and number: the active power faults that name the node
         self._scheduled: dict[int, Fault] = {}  # by number: the faults that have not begun yet
         self._count = 0
         self._stream_counts: Counter[str] = Counter()
@@ -75,6 +77,8 @@ class Injector:
         undo = fault.kind.begin(self.target, fault.parameters, self._new_stream(fault))
         if undo is not None:  # None means that the fault has nothing to undo
             self._active[number] = (fault, undo)
+            for node in nodes_switched_off(fault):
+                self._power_faults.setdefault(node, {})[number] = fault
             if fault.duration_ns is not None and _ends_by_itself(fault):
                 self.target.kernel.after(fault.duration_ns, self.end, number)
 
@@ -101,6 +105,10 @@ class Injector:
         found = self._active.pop(number, None)
         if found is not None:
             fault, undo = found
+            for node in nodes_switched_off(fault):
+                del self._power_faults[node][number]
+                if not self._power_faults[node]:
+                    del self._power_faults[node]
             undo()
             self._log_event(fault, "ends", number)
 
@@ -136,9 +144,15 @@ class Injector:
         return will_begin or will_end or any(each.is_under_repair for each in self.recurrences)
 
     def end_matching(self, is_undone: Callable[[Fault], bool]) -> None:
-        """End the active faults for which ``is_undone`` is true. Call this after a manual repair, such as booting a node."""
+        """End the active faults for which ``is_undone`` is true. Call this after a manual repair, such as booting a host."""
         for number, fault in self.active().items():
             if is_undone(fault):
+                self.end(number)
+
+    def end_power_faults(self, node: str, is_off: Callable[[str], bool]) -> None:
+        """End the power faults that name a node that has been booted, unless another of their nodes is still off."""
+        for number, fault in list(self._power_faults.get(node, {}).items()):
+            if not any(map(is_off, nodes_switched_off(fault))):
                 self.end(number)
 
     def counts(self) -> dict[str, int]:

@@ -10,8 +10,10 @@ from typing import Any
 from kubesim.api.meta import labels_of
 from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
-from kubesim.faults.contract import Parameter, Parameters, Target, Undo, nodes, selector, text
+from kubesim.faults.contract import Fault, Parameter, Parameters, Target, Undo, nodes, selector, text
 from kubesim.kubelet.node_agent import NodeAgent
+
+POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
 def _read_zone(value: Any, target: Target) -> str:
@@ -41,6 +43,11 @@ def check_node_set(target: Target, parameters: Parameters) -> Iterator[tuple[str
 def named_nodes(parameters: Parameters) -> list[str]:
     """The nodes that a fault names; ``node`` and ``nodes`` are synonyms."""
     return list(dict.fromkeys(parameters["node"] or parameters["nodes"] or ()))
+
+
+def nodes_switched_off(fault: Fault) -> list[str]:
+    """The nodes that a power fault names. Any other fault has none."""
+    return named_nodes(fault.parameters) if fault.kind.name in POWER_FAULTS else []
 
 
 def apply_to_nodes(kind: str, target: Target, parameters: Parameters, apply: Callable[[NodeAgent], Undo]) -> Undo:
