@@ -9,7 +9,7 @@ from kubesim.types import Object
 
 
 @reads_fields("metadata.labels")
-def _by_namespace_and_label(obj: Object) -> list[str]:
+def by_namespace_and_label(obj: Object) -> list[str]:
     """Index function: the object's namespace, and "<namespace> <key>=<value>" for each label."""
     namespace = namespace_of(obj)
     return [namespace, *[f"{namespace} {key}={value}" for key, value in labels_of(obj).items()]]
@@ -24,7 +24,12 @@ def _by_label(obj: Object) -> list[str]:
 def selected(informer: Informer, namespace: str, selector: Selector) -> dict[str, Object]:
     """Return the matching objects of a namespace ("": of all), by key. O(objects that have the selector's rarest required label)."""
     index = "labels" if namespace else "labels anywhere"
-    informer.add_index(index, _by_namespace_and_label if namespace else _by_label)
+    informer.add_index(index, by_namespace_and_label if namespace else _by_label)
+    return selected_in_index(informer, index, namespace, selector)
+
+
+def selected_in_index(informer: Informer, index: str, namespace: str, selector: Selector) -> dict[str, Object]:
+    """Return the matching objects among those that an index files under the values of ``by_namespace_and_label``."""
     index_values = [f"{namespace} {key}={value}" for key, value in selector.pairs]
     rarest = min(index_values, key=partial(informer.indexed_count, index), default=namespace)
     return {key: obj for key, obj in informer.indexed(index, rarest).items() if selector.matches(labels_of(obj))}

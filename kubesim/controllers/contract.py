@@ -105,6 +105,9 @@ class View(Protocol):
     def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
         """Return the objects of a namespace that match a selector, by key, without a full scan."""
 
+    def orphans(self, resource: str, owner: Object) -> Mapping[str, Object]:
+        """Return the objects without a controller that a workload selects, by key. See ``adoption.orphans_by_label``."""
+
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
         """Return the objects that the named index files under ``value``, by key, in the order they were first seen."""
 

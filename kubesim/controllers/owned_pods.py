@@ -9,7 +9,7 @@ which count by rescanning.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import reduce
 from operator import or_
 from typing import Any
@@ -29,7 +29,8 @@ COUNTS_ONLY_KINDS = ("ReplicaSet", "ReplicationController")  # their controllers
 # While an informer delivers an event, its bit mask ``Informer.changed`` selects the handlers to call. OWNED_PODS maps each kind of owner to
 # an *event flag*: the bit that selects the Pod handler of that kind's controller.
 ALL_OWNER_FLAGS = reduce(or_, OWNED_PODS.values())
-Labels = frozenset[tuple[str, str]]
+Label = tuple[str, str]
+Labels = frozenset[Label]
 
 
 def ready_condition(pod: Object) -> Object | None:
@@ -127,11 +128,22 @@ class OwnedPods:
     "field=A|B", a change counts only if the field enters or leaves these values.
     """
 
-    __slots__ = ("_detailed_group_of", "_group_of", "_membership_bits", "_pods", "changed", "groups", "orphan", "orphans")
+    __slots__ = (
+        "_detailed_group_of",
+        "_group_of",
+        "_label_sets",
+        "_membership_bits",
+        "_pods",
+        "changed",
+        "groups",
+        "orphan",
+        "orphans",
+    )
 
     def __init__(self, caches: Caches) -> None:
         self.groups: dict[str, PodGroup] = {}
         self.orphans: dict[str, dict[Labels, OrderedSet]] = {}
+        self._label_sets: dict[tuple[str, Label], dict[Labels, None]] = {}  # the keys of ``orphans``, by namespace and label
         self.changed: tuple[PodGroup, ...] = ()
         self.orphan: Object | None = None
         self._group_of: dict[str, PodGroup] = {}
@@ -146,13 +158,14 @@ class OwnedPods:
         """Return the group of the owner with this uid, or None if it controls no Pods. O(1)."""
         return self.groups.get(uid)
 
-    def orphans_matching(self, namespace: str, matches: Callable[[dict[str, str]], bool]) -> list[Object]:
-        """The Pods of a namespace without a controller whose labels match. O(distinct label sets + result)."""
-        matching: list[Object] = []
-        for labels, pods in self.orphans.get(namespace, {}).items():
-            if matches(dict(labels)):
-                matching.extend(self._pods.objects[key] for key in pods)
-        return matching
+    def orphans_matching(self, namespace: str, selector: Selector) -> list[Object]:
+        """The matching Pods of a namespace without a controller. O(label sets with the selector's rarest label + result)."""
+        pods_by_labels = self.orphans.get(namespace)
+        if not pods_by_labels:
+            return []
+        with_each_label = [self._label_sets.get((namespace, label), ()) for label in selector.pairs]
+        label_sets: Iterable[Labels] = min(with_each_label, key=len) if with_each_label else pods_by_labels
+        return [self._pods.objects[key] for labels in label_sets if selector.matches(dict(labels)) for key in pods_by_labels[labels]]
 
     @reads_fields(
         "metadata.labels",
@@ -214,8 +227,7 @@ class OwnedPods:
                 return
             self._forget_orphan(key, old)
         if owner is None:
-            labels = frozenset((metadata.get("labels") or {}).items())
-            self.orphans.setdefault(metadata.get("namespace", ""), {}).setdefault(labels, {})[key] = None
+            self._add_orphan(key, metadata)
             if old_group is not None or old is None or old["metadata"].get("labels") != metadata.get("labels"):
                 self.orphan = new
             return
@@ -247,11 +259,28 @@ class OwnedPods:
             del self.groups[group.owner["uid"]]
         self.changed = (group,)
 
+    def _add_orphan(self, key: str, metadata: Object) -> None:
+        namespace = metadata.get("namespace", "")
+        by_labels = self.orphans.setdefault(namespace, {})
+        labels = frozenset((metadata.get("labels") or {}).items())
+        if labels not in by_labels:
+            by_labels[labels] = {}
+            for label in labels:
+                self._label_sets.setdefault((namespace, label), {})[labels] = None
+        by_labels[labels][key] = None
+
     def _forget_orphan(self, key: str, old: Object) -> None:
         metadata = old["metadata"]
-        by_labels = self.orphans[metadata.get("namespace", "")]
+        namespace = metadata.get("namespace", "")
+        by_labels = self.orphans[namespace]
         labels = frozenset((metadata.get("labels") or {}).items())
         pods = by_labels[labels]
         del pods[key]
-        if not pods:
-            del by_labels[labels]
+        if pods:
+            return
+        del by_labels[labels]
+        for label in labels:
+            label_sets = self._label_sets[namespace, label]
+            del label_sets[labels]
+            if not label_sets:
+                del self._label_sets[namespace, label]

@@ -12,18 +12,19 @@ All Pods of a ReplicaSet share its template's dicts and one list of owner refere
 Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
 from kubesim._core.controllers.owned_pods import state_of
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo, evict_if_full
-from kubesim.api.meta import generation_of, is_terminating, key_of, labels_of
+from kubesim.api.meta import generation_of, is_terminating, labels_of
 from kubesim.api.release import Release
-from kubesim.api.selectors import Selector, from_object
+from kubesim.api.selectors import Selector
 from kubesim.apiserver.requests import Request, create, delete, update_status
 from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
+from kubesim.controllers.adoption import OwnerSelectors, SelectorOf, selector_of
 from kubesim.controllers.contract import (
     DONE,
     Action,
@@ -49,7 +50,6 @@ BURST_REPLICAS = 500
 REQUEST_CACHE_SIZE = 4096
 # Sorting many Pods to delete a few is costly. Above this many Pods per deletion, their order is cached between reconciles.
 RANKED_PER_DELETION_MAX = 32
-SelectorOf = Callable[[Object], Selector]
 
 
 @reads_fields("metadata.ownerReferences")
@@ -61,6 +61,7 @@ def by_controller(obj: Object) -> tuple[str, ...]:
 
 def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
     """Return a Pod event handler that gives the keys to enqueue: the Pod's owner of ``kind``, or the owners that may adopt an orphan."""
+    owner_selectors = partial(OwnerSelectors, resource, selector_of)
 
     @triggered_by(OWNED_PODS[kind])  # called only for the Pod events that ``OwnedPods`` has flagged as relevant to this kind of owner
     def to_owners(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -71,20 +72,11 @@ def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
         for group in owned.changed:
             if group.owner["kind"] == kind:
                 keys.append(group.owner_key)
-        orphan = owned.orphan
-        if orphan is not None:
-            labels = labels_of(orphan)
-            for owner in view.list(resource, orphan["metadata"]["namespace"]):
-                if selector_of(owner).matches(labels):
-                    keys.append(key_of(owner))
+        if owned.orphan is not None:
+            keys += view.derived(owner_selectors).selecting(owned.orphan)
         return keys
 
     return to_owners
-
-
-def selector_of(owner: Object) -> Selector:
-    """The selector of a ReplicaSet, a DaemonSet or a StatefulSet."""
-    return from_object(owner["spec"]["selector"])
 
 
 class ReplicaSetController(ControllerBase):
@@ -163,7 +155,7 @@ def _adopt_and_release(
     resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View
 ) -> list[Action]:
     """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
-    orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches) if owned.orphans else ()
+    orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector) if owned.orphans else ()
     adoptions = [adopt_request(replica_set, "pods", pod) for pod in orphans if state_of(pod) in ACTIVE] if orphans else []
     releases = []
     if group is not None and not group.all_match(selector):

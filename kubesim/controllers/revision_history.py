@@ -15,10 +15,8 @@ from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.api import equality
 from kubesim.api.always import complete
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_reference, is_terminating, labels_of
-from kubesim.api.selectors import Selector
+from kubesim.api.meta import controller_reference, is_terminating
 from kubesim.apiserver.requests import Request, create, get, update_status
-from kubesim.client.informer import reads_fields
 from kubesim.client.owners import adopt_request, controller_uid_of
 from kubesim.controllers.contract import Action, RequestBatch, Requeue, View
 from kubesim.controllers.template_hash import safe_encode
@@ -30,12 +28,6 @@ HASH_LABEL = "controller.kubernetes.io/hash"  # the label of a ControllerRevisio
 REVISION_HASH_LABEL = "controller-revision-hash"  # the label that identifies a Pod's revision
 NAME_PREFIX_LENGTH_MAX = 223  # as upstream: leaves room for the hash in a name of at most 253 characters
 CACHED_OWNERS_MAX = 4096  # above this size, ``CurrentRevisionCache`` drops its oldest entry; shrinks to 1
-
-
-@reads_fields("metadata.ownerReferences")  # the informer skips updates that leave this field unchanged
-def orphans_by_namespace(obj: Object) -> tuple[str, ...]:
-    """Index function: the namespace of an object that has no controller."""
-    return () if controller_uid_of(obj) else (obj["metadata"]["namespace"],)
 
 
 def patch_of(owner: Object) -> Object:
@@ -136,7 +128,6 @@ def newest_matching_revision(owner: Object, revisions: Sequence[Object]) -> Obje
     return matching[-1] if matching else None
 
 
-def revision_adoptions(owner: Object, selector: Selector, view: View) -> list[Request]:
+def revision_adoptions(owner: Object, view: View) -> list[Request]:
     """Return the requests with which ``owner`` adopts the revisions that match its selector and have no controller."""
-    orphans = view.indexed(RESOURCE, "orphan", owner["metadata"]["namespace"]).values()
-    return [adopt_request(owner, RESOURCE, each) for each in orphans if selector.matches(labels_of(each)) and not is_terminating(each)]
+    return [adopt_request(owner, RESOURCE, each) for each in view.orphans(RESOURCE, owner).values() if not is_terminating(each)]

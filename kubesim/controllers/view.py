@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from kubesim._core.apiserver.delivery import CacheReader
 from kubesim.api.meta import namespace_of
 from kubesim.api.release import DEFAULT_RELEASE, Release
-from kubesim.api.selectors import Selector
+from kubesim.api.selectors import Selector, from_object
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, reads_fields
-from kubesim.client.selecting import selected
+from kubesim.client.selecting import selected, selected_in_index
 from kubesim.types import Object
 
 # Bit flags with which a derived view marks an informer event as relevant to controllers. Each is named after the view that sets it. An
@@ -82,3 +82,10 @@ class Caches(CacheReader):
     def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
         """Return a namespace's objects that match the selector, by key. O(objects that have the selector's rarest required label)."""
         return selected(self._informers[resource], namespace, selector)
+
+    def orphans(self, resource: str, owner: Object) -> Mapping[str, Object]:
+        """Return the objects without a controller that a workload selects, by key. The resource must have the index "orphan"."""
+        informer = self._informers[resource]
+        if not informer.indexes["orphan"].buckets:  # as is usual
+            return {}
+        return selected_in_index(informer, "orphan", namespace_of(owner), from_object(owner["spec"]["selector"]))

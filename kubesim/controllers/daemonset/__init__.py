@@ -27,6 +27,7 @@ from kubesim.api.quantity import scaled_value
 from kubesim.apiserver.requests import Request, create, delete, update, update_status
 from kubesim.client.informer import only_while_any, reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, claim, release_request
+from kubesim.controllers.adoption import orphans_by_label, selector_of
 from kubesim.controllers.contract import (
     DONE,
     Action,
@@ -61,7 +62,7 @@ from kubesim.controllers.daemonset.state import (
 from kubesim.controllers.daemonset.template import TEMPLATE_GENERATION_LABEL, Template
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
 from kubesim.controllers.ownership import cached_pods, delete_pod_request, failure_callback, ownership_actions
-from kubesim.controllers.replicaset import by_controller, pod_mapper, selector_of
+from kubesim.controllers.replicaset import by_controller, pod_mapper
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
     REVISION_HASH_LABEL,
@@ -70,7 +71,6 @@ from kubesim.controllers.revision_history import (
     create_revision,
     data_of,
     next_number,
-    orphans_by_namespace,
     revision_adoptions,
 )
 from kubesim.controllers.template_hash import template_hash
@@ -114,7 +114,7 @@ class DaemonSetController(ControllerBase):
         "nodes": node_to_sets,
         REVISIONS: revision_to_set,
     }
-    indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
+    indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_label}}
     derived_views = (OwnedPods, DaemonPods)
     rate_limited_resources = frozenset((RESOURCE,))
 
@@ -200,7 +200,7 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     selector = selector_of(daemon_set)
     owned = view.derived(OwnedPods)
     own_pods = owned.group(uid)  # ``states`` has the keys of the DaemonSet's Pods
-    candidates = owned.orphans_matching(namespace, selector.matches)
+    candidates = owned.orphans_matching(namespace, selector)
     if own_pods is not None and not own_pods.all_match(selector):
         candidates += cached_pods(view, own_pods.states)  # some of them no longer match, and must be released
     releases: list[Request] = []
@@ -209,7 +209,7 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
         claim_result = claim(daemon_set, candidates, selector.matches)
         releases += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
         adoptions += [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt]
-    revisions = revision_adoptions(daemon_set, selector, view)
+    revisions = revision_adoptions(daemon_set, view)
     follow_up = [Requeue()] if revisions else []  # the event of an adopted revision does not start the rest of the sync
     return [*ownership_actions(RESOURCE, daemon_set, releases, adoptions + revisions), *follow_up]
 

@@ -13,15 +13,17 @@ Upstream: pkg/controller/deployment (deployment_controller.go, sync.go, recreate
 from __future__ import annotations  # avoids evaluating annotations for every closure
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 from kubesim._core.api.revised import equal_except
 from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import annotations_of, controller_of, generation_of, is_controlled_by, is_terminating, key_of, labels_of
+from kubesim.api.meta import annotations_of, controller_of, generation_of, is_controlled_by, is_terminating, key_of
 from kubesim.api.release import Release
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import create, update, update_status
 from kubesim.client.owners import adopt_request, claim, release_request
+from kubesim.controllers.adoption import OwnerSelectors, orphans_by_label, selector_of
 from kubesim.controllers.contract import (
     DONE,
     Action,
@@ -74,9 +76,10 @@ from kubesim.controllers.deployment.status import (
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.replicaset import by_controller
-from kubesim.controllers.revision_history import orphans_by_namespace
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
+
+_deployment_selectors = partial(OwnerSelectors, DEPLOYMENTS, selector_of)  # builds a derived view
 
 
 def replica_set_to_deployments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -91,10 +94,7 @@ def replica_set_to_deployments(view: View, old: Object | None, new: Object | Non
             if key not in keys:
                 keys.append(key)
     if new is not None and controller_of(new) is None:
-        labels = labels_of(new)
-        for deployment in view.list(DEPLOYMENTS, new["metadata"]["namespace"]):
-            if from_object(deployment["spec"]["selector"]).matches(labels):
-                keys.append(key_of(deployment))
+        keys += view.derived(_deployment_selectors).selecting(new)
     return keys
 
 
@@ -122,7 +122,7 @@ class DeploymentController(ControllerBase):
         REPLICA_SETS: replica_set_to_deployments,
         "pods": deleted_pod_to_deployment,
     }
-    indexes: Mapping[str, Indexes] = {REPLICA_SETS: {"controller": by_controller, "orphan": orphans_by_namespace}}
+    indexes: Mapping[str, Indexes] = {REPLICA_SETS: {"controller": by_controller, "orphan": orphans_by_label}}
     derived_views = (OwnedPods,)  # an index of the Pods by their controller
     delete_only_watches = frozenset(("pods",))
     rate_limited_resources = frozenset((DEPLOYMENTS,))
@@ -148,7 +148,7 @@ class DeploymentController(ControllerBase):
         if not deployment["spec"]["selector"]:
             return _reject_empty_selector(deployment)
         owned = list(view.indexed(REPLICA_SETS, "controller", deployment["metadata"]["uid"]).values())
-        orphans = view.indexed(REPLICA_SETS, "orphan", deployment["metadata"]["namespace"])
+        orphans = view.orphans(REPLICA_SETS, deployment)
         if last_write is not None and not orphans and owned == last_write[1] and _is_echo(deployment, last_write[0], len(owned)):
             delay_ns = deadline_check_delay_ns(deployment, now_ns)
             if delay_ns is None or delay_ns > SECOND:  # the progress deadline has not passed

@@ -13,15 +13,16 @@ Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py`
 from __future__ import annotations  # avoids evaluating annotations for every closure
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from kubesim._core.controllers.owned_pods import state_of
-from kubesim.api.meta import controller_of, key_of, labels_of
+from kubesim.api.meta import controller_of, key_of
 from kubesim.api.release import Release
-from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import patch
 from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, release_request
+from kubesim.controllers.adoption import OwnerSelectors, selector_of
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.job.accounting import RESOURCE, BackoffState, finished_type
 from kubesim.controllers.job.pod_index import PodIndex
@@ -34,6 +35,7 @@ from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.types import Object
 
 ORPHAN = "orphan "
+_job_selectors = partial(OwnerSelectors, RESOURCE, selector_of)  # builds a derived view
 MANAGER = "kubernetes.io/job-controller"
 
 
@@ -56,10 +58,7 @@ def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[
         keys.append(f"{ORPHAN}{key_of(new)}")
     adoptable_pod = owned.orphan  # the Pod of this event, if it has no controller; unrelated to the "orphan" keys above
     if adoptable_pod is not None:
-        labels = labels_of(adoptable_pod)
-        for job in view.list(RESOURCE, adoptable_pod["metadata"]["namespace"]):
-            if from_object(job["spec"]["selector"]).matches(labels):
-                keys.append(key_of(job))
+        keys += view.derived(_job_selectors).selecting(adoptable_pod)
     return keys
 
 
@@ -196,8 +195,7 @@ def _adopt_and_release(job: Object, pod_index: PodIndex, view: View) -> list[Act
     owned = view.derived(OwnedPods)
     if metadata.get("deletionTimestamp") or not (owned.orphans or pod_index.mismatched):
         return []
-    selector = from_object(job["spec"]["selector"])
-    orphans = owned.orphans_matching(metadata["namespace"], selector.matches)
+    orphans = owned.orphans_matching(metadata["namespace"], selector_of(job))
     adoptions = [_with_finalizer(adopt_request(job, "pods", pod)) for pod in orphans if not pod["metadata"].get("deletionTimestamp")]
     releases = []
     for pod in pod_index.mismatched.values():  # the Job's Pods that no longer match its selector

@@ -24,6 +24,7 @@ from kubesim.api.release import Release
 from kubesim.apiserver.requests import delete, update, update_status
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.client.owners import claim as plan_ownership
+from kubesim.controllers.adoption import orphans_by_label, selector_of
 from kubesim.controllers.contract import (
     DONE,
     Action,
@@ -40,7 +41,7 @@ from kubesim.controllers.contract import (
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.owner_graph import is_waiting_for_dependents
 from kubesim.controllers.ownership import cached_pods, ownership_actions
-from kubesim.controllers.replicaset import by_controller, pod_mapper, selector_of
+from kubesim.controllers.replicaset import by_controller, pod_mapper
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
     CurrentRevisionCache,
@@ -48,7 +49,6 @@ from kubesim.controllers.revision_history import (
     create_revision,
     new_revision,
     next_number,
-    orphans_by_namespace,
     revision_adoptions,
     template_of,
 )
@@ -93,7 +93,7 @@ class StatefulSetController(ControllerBase):
         CLAIMS: stale_claim_to_set,
         REVISIONS: enqueue_nothing,
     }
-    indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
+    indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_label}}
     derived_views = (OwnedPods, ClaimChanges)  # these see each event before ``watches``
     rate_limited_resources = frozenset((RESOURCE,))  # the controller's updates of these are rate-limited
 
@@ -116,7 +116,7 @@ class StatefulSetController(ControllerBase):
         ownership_changes = _adopt_and_release(stateful_set, pod_index, view)
         if ownership_changes:
             return Result(ownership_changes)
-        if is_terminating(stateful_set) and revision_adoptions(stateful_set, selector_of(stateful_set), view):
+        if is_terminating(stateful_set) and revision_adoptions(stateful_set, view):
             return DONE  # its revisions are being orphaned, and must not be made anew; upstream's sync fails here
         # The update revision must exist and be the last in this sorted list. ``_revision_cache.current`` caches the search for it.
         revisions = by_revision(view.indexed(REVISIONS, "controller", stateful_set["metadata"]["uid"]).values())
@@ -155,14 +155,14 @@ def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) ->
     metadata = stateful_set["metadata"]
     namespace = metadata["namespace"]
     selector = selector_of(stateful_set)
-    orphans = view.derived(OwnedPods).orphans_matching(namespace, selector.matches)
+    orphans = view.derived(OwnedPods).orphans_matching(namespace, selector)
     candidates = [pod for pod in orphans if ordinal_of(stateful_set, pod) >= 0]
     # Add the owned Pods that no longer match the selector, which must be released.
     candidates += cached_pods(view, pod_index.mismatched)
     ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
     releases = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
     adoptions = [adopt_request(stateful_set, "pods", pod) for pod in ownership.adopt] if ownership is not None else []
-    revisions = [] if metadata.get("deletionTimestamp") else revision_adoptions(stateful_set, selector, view)
+    revisions = [] if metadata.get("deletionTimestamp") else revision_adoptions(stateful_set, view)
     follow_up = [Requeue()] if revisions else []  # no watch event of a revision starts the rest of the sync
     return [*ownership_actions(RESOURCE, stateful_set, releases, adoptions + revisions), *follow_up]
 

@@ -7,6 +7,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kubesim._core.controllers.owned_pods import FINISHED, READY, TERMINATING, WAITING
 from kubesim.api.meta import key_of
+from kubesim.api.selectors import EVERYTHING, parse
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_condition
@@ -117,8 +118,11 @@ class OwnedPodsMachine(RuleBasedStateMachine):
         for group in self.owned.groups.values():
             group.check(self.informer.objects)
             assert group.states == {key: state_of(self.informer.objects[key]) for key in group.states}
-        orphans = {key_of(pod): pod for pod in self.owned.orphans_matching("ns", lambda labels: True)}
+        orphans = {key_of(pod): pod for pod in self.owned.orphans_matching("ns", EVERYTHING)}
         assert orphans == {key: pod for key, pod in self.informer.objects.items() if not owners[key]}
+        for selector in map(parse, ("app=x", "app=y,app", "app=x,app=y", "app!=x")):
+            expected = [pod for pod in orphans.values() if selector.matches(pod["metadata"]["labels"])]
+            assert self.owned.orphans_matching("ns", selector) == expected
 
 
 OwnedPodsMachine.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)

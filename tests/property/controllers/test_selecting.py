@@ -15,6 +15,7 @@ from kubesim.apiserver.quota import covers, usage_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.client.owners import controller_uid_of
+from kubesim.controllers.adoption import OwnerSelectors, orphans_by_label, selector_of
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers
 from kubesim.controllers.endpoints import AddressIndex, subsets_of
 from kubesim.controllers.owned_pods import is_ready
@@ -136,3 +137,22 @@ class Views(RuleBasedStateMachine):
 
 Views.TestCase.settings = settings(max_examples=100, stateful_step_count=50, deadline=None)
 TestViews = Views.TestCase
+
+
+@given(st.lists(st.tuples(st.sampled_from(("owners", "objects")), KEYS, st.booleans(), SELECTORS.filter(bool), LABELS, st.booleans())))
+def test_owners_and_orphans_find_each_other(steps: list[Any]) -> None:
+    caches = Caches(cache(partial(Informer, None)))
+    caches.informer("objects").add_index("orphan", orphans_by_label)
+    selectors = OwnerSelectors("owners", selector_of, caches)
+    for resource, key, goes, selector, labels, is_owned in steps:
+        namespace, name = key.split("/")
+        references = [{"uid": "other", "controller": True}] if is_owned else []
+        metadata = {"namespace": namespace, "name": name, "labels": labels, "ownerReferences": references}
+        changed = {"metadata": metadata, "spec": {"selector": selector}}
+        caches.informer(resource).on_event(WatchEvent("DELETED" if goes else "MODIFIED", changed, None, 0))
+        for owner_key, owner in caches.informer("owners").objects.items():
+            for object_key, obj in caches.informer("objects").objects.items():
+                matches = owner_key[:3] == object_key[:3] and selector_of(owner).matches(obj["metadata"]["labels"])
+                assert (owner_key in selectors.selecting(obj)) == matches
+                assert (object_key in caches.orphans("objects", owner)) == (matches and not controller_uid_of(obj))
+        assert set(selectors.selecting(changed)) <= caches.informer("owners").objects.keys()
