@@ -167,7 +167,7 @@ def _remove_finalizer_patch(resource: str, obj: Object, finalizer: str) -> Reque
 
 def _wait_for_dependents(resource: str, obj: Object, graph: OwnerGraph) -> Result:
     """Remove the foregroundDeletion finalizer once no dependent blocks it. The dependents were enqueued when the deletion began."""
-    if graph.blocking(obj["metadata"]["uid"]):
+    if graph.is_blocked(obj["metadata"]["uid"]):
         return DONE
     return Result([_remove_finalizer_patch(resource, obj, FOREGROUND)])
 

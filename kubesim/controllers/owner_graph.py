@@ -106,9 +106,9 @@ class OwnerGraph:
         key = f"{namespace}/{reference['name']}" if kind.namespaced else reference["name"]
         return kind.resource, key
 
-    def blocking(self, uid: str) -> list[Location]:
-        """Return the dependents that block the foreground deletion of the owner with this uid."""
-        return [dependent for dependent, blocks in self.dependents.get(uid, {}).items() if blocks]
+    def is_blocked(self, uid: str) -> bool:
+        """Whether a dependent blocks the foreground deletion of the owner with this uid."""
+        return any(self.dependents.get(uid, {}).values())
 
     def _make_handler(self, resource: str, informer: Informer) -> KeyedHandler:
         @reads_fields("metadata.ownerReferences", "metadata.deletionTimestamp", "metadata.finalizers")
