@@ -21,8 +21,9 @@ SIZES = (1200, 5000)
 GROWTH_MAX = 1.25  # of any cost for each object
 CHANCE_CPU_SECONDS = 0.1
 CHANCE_VIRTUAL_SECONDS = 10  # if a Pod happens to pull an image, the next status of its node follows so much later
-# The virtual seconds that each further object may add. Each controller sends 100 updates a second (--kube-api-qps).
-RATE_LIMITED_SECONDS = 0.05
+SECONDS_PER_WRITE = 0.01  # a controller sends 100 updates a second (--kube-api-qps)
+ROUND_TRIP_SECONDS = 0.03  # with three control planes, the loop over the objects waits for each response
+# These operations take one node after another, each in so many virtual seconds.
 SERIAL_SECONDS = {
     "fail": 10,  # --node-eviction-rate=0.1
     "drain": 5,  # kubectl empties one node after another, and looks every five seconds
@@ -62,8 +63,9 @@ def costs_of(row: Row, size: int, seed: int = 1) -> Iterator[Cost]:
 def excesses(small: Cost, large: Cost) -> list[str]:
     """Return a sentence for each count that grows too fast. Unlike CPU time, these are the same in every run."""
     found = []
-    seconds_each = SERIAL_SECONDS.get(large.operation, 0) + RATE_LIMITED_SECONDS
-    if large.virtual_seconds > small.virtual_seconds + CHANCE_VIRTUAL_SECONDS + seconds_each * large.size:
+    seconds_each = SERIAL_SECONDS.get(large.operation, 0) + ROUND_TRIP_SECONDS
+    allowed_seconds = CHANCE_VIRTUAL_SECONDS + seconds_each * large.size + SECONDS_PER_WRITE * large.writes
+    if large.virtual_seconds > small.virtual_seconds + allowed_seconds:
         found.append(f"{large.operation} takes {small.virtual_seconds:,.1f} and then {large.virtual_seconds:,.1f} virtual seconds")
     for count in ("writes", "reconciles"):
         small_each = getattr(small, count) / small.size

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from bench.figures import ROOT
-from bench.growth import mixes, nodes, pairs
+from bench.growth import bulk, mixes, nodes, pairs
 from bench.growth.__main__ import confirmed, count_lines, judge
 from bench.growth.loads import EVENTS, FEATURES, SHAPES, draws
 
@@ -79,6 +79,12 @@ def test_a_long_queue_may_cost_four_times_the_default(monkeypatch, queue, factor
 def test_each_batch_queue_is_timed_at_two_sizes():
     with_long_queue = ["fifo", "backfill", "sjf", "srtf"]
     assert [text.split()[0] for _, text in nodes.judge_queues([], 300, seed=1)] == [*nodes.QUEUES] * 2 + with_long_queue * 2
+
+
+@pytest.mark.parametrize(("exponent", "has_passed"), [(1, True), (1.25, False)])
+def test_a_bulk_operation_fails_if_its_cpu_time_grows_faster_than_its_objects(monkeypatch, exponent, has_passed):
+    monkeypatch.setattr(bulk, "costs_of", lambda row, size, seed: [bulk.Cost("create", size, size**exponent, 0, 0, 0)])
+    assert [verdict for verdict, _ in bulk.judge_bulk(["claims"], None, seed=1)] == [has_passed]
 
 
 def test_a_pair_is_named_if_its_cost_grows_with_the_nodes(monkeypatch):
