@@ -7,8 +7,8 @@ A third key, "class NAME", enqueues the unbound claims of a class. The queue hol
 restart.
 
 Binding takes four writes, and survives a crash after any of them. They set the PV's ``claimRef``, the PV's phase, the PVC's ``volumeName``
-and the PVC's phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never bound to two claims. ``FreeVolumes``
-hides a chosen PV from the other claims until the cache shows that write.
+and the PVC's phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never bound to two claims.
+``AvailableVolumes`` hides a chosen PV from the other claims until the cache shows that write.
 
 Upstream: pkg/controller/volume/persistentvolume/pv_controller.go. Not modelled: the 15 s resync (PV and class events enqueue pending claims
 instead), the recycler, and in-tree provisioners and deleters, except the deleter of host paths under /tmp.
@@ -46,7 +46,7 @@ from kubesim.controllers.volume import (
     mismatch,
     waits_for_consumer,
 )
-from kubesim.controllers.volume.free_volumes import FreeVolumes
+from kubesim.controllers.volume.available_volumes import AvailableVolumes
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -120,7 +120,7 @@ class PersistentVolumeBinder(ControllerBase):
         VOLUMES: {"claim": claim_of_volume},
         "pods": {"claim": claims_of_pod},
     }
-    derived_views = (FreeVolumes,)
+    derived_views = (AvailableVolumes,)
 
     def use_queue(self, enqueue: Callable[[str], object]) -> None:
         """Keep the function with which a class enqueues its claims."""
@@ -172,7 +172,7 @@ def _find_volume(claim: Object, view: View) -> Sequence[Action]:
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
     delayed = waits_for_consumer(storage_class)
-    free = view.derived(FreeVolumes)
+    free = view.derived(AvailableVolumes)
     if free.has_chosen(claim):  # an earlier sync has failed after its first write, and must go on with the same PV
         return [Requeue()]
     prebound = view.indexed(VOLUMES, "claim", key_of(claim)).values()
@@ -266,7 +266,7 @@ def bind(volume: Object, claim: Object, view: View) -> Sequence[Action]:
     updated = _with_claim(volume, claim)
     if updated is volume:
         return write_volume_status(volume)
-    free = view.derived(FreeVolumes)
+    free = view.derived(AvailableVolumes)
     if free.is_chosen(volume):  # the cached PV is out of date, so the write would get a conflict
         return [Requeue()]
     choice = free.choose(volume, claim)

@@ -12,7 +12,7 @@ from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.view import Caches
 from kubesim.controllers.volume import VOLUMES, best_match, class_of
-from kubesim.controllers.volume.free_volumes import FreeVolumes
+from kubesim.controllers.volume.available_volumes import AvailableVolumes
 
 pytestmark = pytest.mark.slow
 
@@ -39,7 +39,7 @@ class Volumes(RuleBasedStateMachine):
         caches = Caches(cache(partial(Informer, None)))
         self.informer = caches.informer(VOLUMES)
         self.informer.add_index("class", lambda volume: () if "claimRef" in volume["spec"] else (class_of(volume),))
-        self.free = caches.derived(FreeVolumes)
+        self.free = caches.derived(AvailableVolumes)
         self.revision = 0
         self.chosen = {}  # by name: the choices that the cache does not show
         self.unanswered = []

@@ -39,7 +39,7 @@ class Choice(NamedTuple):
     claim_uid: str
 
 
-class FreeVolumes:
+class AvailableVolumes:
     """The Available volumes without a ``claimRef``. A derived view of the caches."""
 
     def __init__(self, caches: Caches) -> None:
