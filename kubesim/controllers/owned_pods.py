@@ -9,7 +9,7 @@ which count by rescanning.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import reduce
 from operator import or_
 from typing import Any
@@ -163,8 +163,8 @@ class OwnedPods:
         pods_by_labels = self.orphans.get(namespace)
         if not pods_by_labels:
             return []
-        with_each_label = [self._label_sets.get((namespace, label), ()) for label in selector.pairs]
-        label_sets: Iterable[Labels] = min(with_each_label, key=len) if with_each_label else pods_by_labels
+        with_each_label: list[Collection[Labels]] = [self._label_sets.get((namespace, label), ()) for label in selector.pairs]
+        label_sets = min(with_each_label or [pods_by_labels], key=len)
         return [self._pods.objects[key] for labels in label_sets if selector.matches(dict(labels)) for key in pods_by_labels[labels]]
 
     @reads_fields(

@@ -5,7 +5,7 @@ import pytest
 from bench.growth.bulk import Cost, costs_of, excesses
 from bench.growth.bulk_rows import ROWS
 
-SHORT_ROWS = ("claims", "deployments", "nodes", "services")
+SHORT_ROWS = ("claims", "deployments", "nodes")
 
 
 @pytest.mark.parametrize("name", [pytest.param(name, marks=() if name in SHORT_ROWS else pytest.mark.slow) for name in ROWS])

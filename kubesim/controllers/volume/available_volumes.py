@@ -9,7 +9,7 @@ Upstream: pkg/controller/volume/persistentvolume (index.go, and storeVolumeUpdat
 
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import NamedTuple
 
@@ -57,7 +57,8 @@ class AvailableVolumes:
     def candidates(self, claim: Object) -> list[Object]:
         """Return, for each combination of modes, the smallest volume of the claim's class and selector that is large enough."""
         selector = from_object(claim["spec"]["selector"]) if claim["spec"].get("selector") else EVERYTHING
-        pools = [self._pools.get((class_of(claim), label), {}) for label in selector.pairs or [None]]
+        labels: Sequence[Label | None] = selector.pairs
+        pools = [self._pools.get((class_of(claim), label), {}) for label in labels or [None]]
         smallest_pool = min(pools, key=lambda pool: sum(map(len, pool.values())))
         firsts = [self._first_match(volumes, size_of(claim), selector) for volumes in smallest_pool.values()]
         in_order_of_arrival = sorted(filter(None, firsts), key=lambda each: each.arrival)

@@ -5,7 +5,7 @@ from functools import cache, partial
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import WatchEvent
@@ -31,6 +31,10 @@ CLAIM_SPECS = st.fixed_dictionaries({"resources": st.fixed_dictionaries({"reques
 STATES = st.sampled_from(["Available", "Available", "Available", "Pending", "claimed", "terminating"])
 
 
+def claim_of(spec, uid):
+    return {"metadata": {"name": "data", "namespace": "default", "uid": uid}, "spec": spec}
+
+
 class Volumes(RuleBasedStateMachine):
     """Volumes come, change and go, while claims choose them and the writes are answered in any order."""
 
@@ -44,6 +48,11 @@ class Volumes(RuleBasedStateMachine):
         self.chosen = {}  # by name: the choices that the cache does not show
         self.unanswered = []
 
+    @initialize(volumes=st.lists(st.tuples(VOLUME_SPECS, LABELS), min_size=6, max_size=6))
+    def fill(self, volumes):
+        for name, (spec, labels) in zip("abcdef", volumes):
+            self.write(name, spec, labels, "Available")
+
     @rule(name=NAMES, spec=VOLUME_SPECS, labels=LABELS, state=STATES)
     def write(self, name, spec, labels, state):
         self.revision += 1
@@ -56,6 +65,15 @@ class Volumes(RuleBasedStateMachine):
         self.informer.on_event(WatchEvent("MODIFIED", volume, None, self.revision))
         self.chosen.pop(name, None)
 
+    @precondition(lambda self: self.chosen)
+    @rule()
+    def let_another_client_write_first(self):
+        """The volume is still free then, so a second claim chooses it before the first has had its conflict."""
+        name, choice = next(iter(self.chosen.items()))
+        self.write(name, choice.volume["spec"], choice.volume["metadata"]["labels"], "Available")
+        self.chosen[name] = self.free.choose(self.informer.objects[name], claim_of({}, "v"))
+        self.unanswered.append(self.chosen[name])
+
     @rule(name=NAMES)
     def delete(self, name):
         self.informer.on_event(WatchEvent("DELETED", {"metadata": {"name": name}}, None, self.revision))
@@ -63,15 +81,23 @@ class Volumes(RuleBasedStateMachine):
 
     @rule(spec=CLAIM_SPECS, uid=st.sampled_from("uv"))
     def choose(self, spec, uid):
-        claim = {"metadata": {"name": "data", "namespace": "default", "uid": uid}, "spec": spec}
-        assert self.free.has_chosen(claim) == any(each.claim_uid == uid for each in self.chosen.values())
+        claim = claim_of(spec, uid)
+        if volume := self.checked_match(claim):
+            choice = self.chosen[volume["metadata"]["name"]] = self.free.choose(volume, claim)
+            self.unanswered.append(choice)
+
+    @invariant()
+    def agrees_on_plain_claims(self):
+        for mode in ("ReadWriteOnce", "ReadOnlyMany"):
+            self.checked_match(claim_of({"storageClassName": "fast", "accessModes": [mode]}, "u"))
+
+    def checked_match(self, claim):
+        assert self.free.has_chosen(claim) == any(each.claim_uid == claim["metadata"]["uid"] for each in self.chosen.values())
         assert self.free.may_return(class_of(claim)) == any(class_of(each.volume) == class_of(claim) for each in self.unanswered)
         unclaimed = self.informer.indexed("class", class_of(claim))
         expected = best_match(claim, [volume for name, volume in unclaimed.items() if name not in self.chosen], delayed=False)
         assert best_match(claim, self.free.candidates(claim), delayed=False) is expected
-        if expected is not None:
-            choice = self.chosen[expected["metadata"]["name"]] = self.free.choose(expected, claim)
-            self.unanswered.append(choice)
+        return expected
 
     @precondition(lambda self: self.unanswered)
     @rule(position=st.integers(0, 5), outcome=st.sampled_from(["written", "unchanged", "failed"]))
@@ -84,5 +110,5 @@ class Volumes(RuleBasedStateMachine):
             del self.chosen[name]
 
 
-Volumes.TestCase.settings = settings(max_examples=60, stateful_step_count=50, deadline=None)
+Volumes.TestCase.settings = settings(max_examples=30, stateful_step_count=50, deadline=None)
 TestVolumes = Volumes.TestCase

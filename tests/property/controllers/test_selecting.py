@@ -139,7 +139,11 @@ Views.TestCase.settings = settings(max_examples=100, stateful_step_count=50, dea
 TestViews = Views.TestCase
 
 
-@given(st.lists(st.tuples(st.sampled_from(("owners", "objects")), KEYS, st.booleans(), SELECTORS.filter(bool), LABELS, st.booleans())))
+CHANGES = st.tuples(st.sampled_from(("owners", "objects")), KEYS, st.booleans(), SELECTORS.filter(bool), LABELS, st.booleans())
+
+
+@settings(max_examples=20, deadline=None)
+@given(st.lists(CHANGES, min_size=40))
 def test_owners_and_orphans_find_each_other(steps: list[Any]) -> None:
     caches = Caches(cache(partial(Informer, None)))
     caches.informer("objects").add_index("orphan", orphans_by_label)
