@@ -34,6 +34,7 @@ class CustomCodec:
     ``ask`` sends an HTTP request of ``call_webhook`` and returns the reply, or None if that takes time.
 
     Attributes:
+        spec_id: The CRD's uid and generation, which are equal in all apiservers that serve the same spec.
         versions: The CRD's versions, whether served or not.
         stored: The resource in the storage version.
         is_plain: Whether every object is read exactly as it is stored, because there has only ever been one schema.
@@ -51,6 +52,7 @@ class CustomCodec:
         self._has_webhook = conversion.webhook_client_config(definition) is not None
         self._decoded = IdentityMemo(self._decode, DECODED_CACHE_SIZE)  # all readers of an object share the work and the result
         self._resources: dict[str, Resource] = {}
+        self.spec_id = (definition["metadata"].get("uid"), definition["metadata"].get("generation"))
         self.versions = {f"{spec['group']}/{each['name']}": each for each in spec["versions"]}
         has_default_status = "status" in defaults.default({}, schema_of(version))
         self.is_plain = len(self.versions) == 1 and definition["metadata"].get("generation", 1) == 1 and not has_default_status

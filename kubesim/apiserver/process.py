@@ -39,6 +39,7 @@ from kubesim.apiserver.custom_resources import RESOURCE as DEFINITIONS
 from kubesim.apiserver.custom_watch import AnyWatch
 from kubesim.apiserver.driver import Done, Hops
 from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
+from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
@@ -90,6 +91,7 @@ class ApiProcess:
         self._writes = WriteBatcher(kernel, etcd)  # batches the writes of one instant into one etcd request
         self.submit = self._writes.submit
         self.server: ApiServer | None = None  # None: not ready
+        self.registry: Registry | None = None  # the resources at the replica's revision; like the replica, they outlast a stop
         self.is_running = False
         self.request_count = 0
         # Periodic Lease renewals may be skipped to save time. This hook updates the Leases in a response as if they had been written.
@@ -188,6 +190,7 @@ class ApiProcess:
         server.quorum = self  # the server reaches etcd through this process
         server.custom_resources.start()
         server.api_services.start()
+        self.registry = server.registry
         next_revision = self._replica.store.revision + 1
         self._feed = self.etcd.watch(*ALL_KEYS, next_revision, self._change_handler(epoch), self._watch_end_handler(epoch))
         self._bootstrap(epoch, server, list(bootstrap_requests()))

@@ -41,7 +41,7 @@ class HAClient:
         link: The connection to the apiservers, through the load balancer.
         store: Returns the store of the most up-to-date etcd member.
         audit: The callbacks that are called for each write.
-        registry: Returns the resources that a running apiserver serves, or None if no apiserver runs.
+        registry: Returns the resources of the most up-to-date apiserver, or None until one has started.
         outbound_client: The client with which the apiservers call webhooks and aggregated APIs.
         release: The version of Kubernetes that they serve.
     """
@@ -72,7 +72,7 @@ class HAClient:
 
     @property
     def registry(self) -> Registry:
-        """The resources of a running apiserver, custom ones included; the built-in ones if none runs."""
+        """The resources, custom ones included, also while no apiserver runs."""
         return self._registry() or self._built_in
 
     def call(self, request: Request) -> Any:

@@ -73,7 +73,7 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
     kernel = apiserver.kernel
     deadline_ns = kernel.now_ns + MINUTE
     # ``next_time`` is the time of the simulation's next event, and negative if there is none.
-    while apiserver.registry.by_name.get(name) is before and 0 <= kernel.next_time() <= deadline_ns:
+    while _spec_id_of(apiserver.registry.by_name.get(name)) == _spec_id_of(before) and 0 <= kernel.next_time() <= deadline_ns:
         conditions = value_at(apiserver.peek(DEFINITIONS, "", name), "status.conditions") or ()
         if any(each["type"] == "NamesAccepted" and each["status"] == "False" for each in conditions):
             return
@@ -81,6 +81,11 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
             sleep(kernel, MILLISECOND)
         else:
             kernel.run_due(kernel.next_time())
+
+
+def _spec_id_of(resource: Resource | None) -> object:
+    """Each of several apiservers has a ``Resource`` of its own, so another one need not mean a new definition."""
+    return None if resource is None or resource.codec is None else resource.codec.spec_id
 
 
 def extra_validation_errors(resource: str, obj: Object) -> Iterable[tuple[str, str]]:

@@ -131,7 +131,7 @@ class HAControlPlane:
         # The methods of ``Cluster`` call ``apiserver``. Here that is a client with the interface of an apiserver.
         user_link = self.link("kubectl")
         self.apiserver = HAClient(
-            self.kernel, user_link, self._newest_store, self.audit, self._registry, self.outbound_client, self.config.release
+            self.kernel, user_link, self._newest_store, self.audit, self._newest_registry, self.outbound_client, self.config.release
         )
         self.apiserver.with_skipped_lease_renewals = self._current_lease
         self.wait = self.apiserver.wait  # runs the simulation until a request has been answered
@@ -319,9 +319,12 @@ class HAControlPlane:
     def _ready_servers(self) -> Iterator[ApiServer]:
         return (process.server for process in self.apiservers.values() if process.server is not None)
 
-    def _registry(self) -> Registry | None:
-        """The resources that the first running apiserver serves."""
-        return next((server.registry for server in self._ready_servers()), None)
+    def _newest_registry(self) -> Registry | None:
+        """Return the resources of the apiserver that has seen the most of etcd. It may have stopped, but its kinds' objects still exist."""
+        started = [process for process in self.apiservers.values() if process.registry is not None]
+        if not started:
+            return None
+        return max(started, key=lambda process: (process.revision, process.is_serving)).registry
 
     def _store(self) -> RevisionStore:
         """Return the store of the most current running member. The digest and the detection of idleness read this one."""
