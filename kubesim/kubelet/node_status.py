@@ -23,6 +23,7 @@ from kubesim.api.meta import without_keys
 from kubesim.api.patch.merge import apply_merge_patch
 from kubesim.apiserver.requests import Request, patch
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
+from kubesim.kernel.time import SECOND
 from kubesim.kubelet.node_conditions import (
     has_conditions,
     has_conditions_of_a_client,
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent
 
 CONFLICT_RETRIES_MAX = 5  # how often a write of the Node or its status is repeated at once after a conflict
+RETRY_WITHOUT_PERIOD_NS = 10 * SECOND  # with a status period of 0, a failed write would otherwise be repeated in each nanosecond
 IDENTITY_FIELDS = ("addresses", "daemonEndpoints", "nodeInfo")
 NO_FIELDS: Object = {}  # all kubelets share this and ``NO_IMAGES``, so neither is ever modified
 NO_IMAGES: list[Object] = []
@@ -195,8 +197,8 @@ class NodeStatus:
             self._agent.link.send(self._patch(fields).trusted(), self._on_patched)
 
     def images_changed(self, done_ns: int) -> None:
-        """Write the images in the first report after ``done_ns``, unless a report is due already."""
-        if self._report_ns is None and self._agent.kubelets.config.report_images:
+        """Write the images in the first report after ``done_ns``. An earlier report that is due schedules that one."""
+        if self._agent.kubelets.config.report_images:
             self._schedule_report(done_ns)
 
     def stored_changed(self, old: Object, new: Object) -> None:
@@ -246,8 +248,8 @@ class NodeStatus:
                 self._compare()
             elif has_new_images:
                 self._update(lambda: {**self._base_status(), "images": self._images}, is_trusted=True)
-        if agent.images.is_pulling(agent.kernel.now_ns):
-            self.images_changed(agent.kernel.now_ns)
+        if (arrival_ns := agent.images.next_arrival_ns(agent.kernel.now_ns)) is not None:
+            self.images_changed(arrival_ns - 1)  # a report at the very time of the arrival lists the image
 
     def _refresh_images(self) -> bool:
         """Bring the desired list of images up to date, and return whether it has changed."""
@@ -281,7 +283,9 @@ class NodeStatus:
             return
         self._must_compare = True
         priority = PRIORITY_NORMAL if self._misleads_controllers() else PRIORITY_BACKGROUND
-        self._schedule_report(self._agent.kernel.now_ns, priority)
+        has_period = self._agent.kubelets.config.node_status_period_ns > 0
+        delay_ns = 0 if has_period else RETRY_WITHOUT_PERIOD_NS
+        self._schedule_report(self._agent.kernel.now_ns + delay_ns, priority)
 
     def _misleads_controllers(self) -> bool:
         """Whether the stored Node is wrong about its readiness, its pressure or its volumes in use, so that the cluster is not idle."""

@@ -49,10 +49,12 @@ def node_status(given: Object, name: str, index: int, capacity: Mapping[str, str
     address = [{"type": "InternalIP", "address": node_address(index)}, {"type": "Hostname", "address": name}]
     machine_id = blake2b(name.encode(), digest_size=16).hexdigest()
     system_uuid = f"{machine_id[:8]}-{machine_id[8:12]}-{machine_id[12:16]}-{machine_id[16:20]}-{machine_id[20:]}"
+    # The apiserver stores each field of ``nodeInfo`` that a Node leaves out as an empty string.
+    given_info = {name: value for name, value in (given.get("nodeInfo") or {}).items() if value != ""}
     info = {
         "machineID": machine_id, "systemUUID": system_uuid, "bootID": system_uuid, "kernelVersion": "6.12.0", "osImage": "kubesim",
         "containerRuntimeVersion": "containerd://2.2.0", "kubeletVersion": version, "kubeProxyVersion": "", "operatingSystem": "linux",
-        "architecture": "amd64", **(given.get("nodeInfo") or {}),
+        "architecture": "amd64", **given_info,
     }  # fmt: skip
     status = {
         "capacity": amounts, "allocatable": given.get("allocatable") or amounts, "conditions": healthy_conditions(format_time(now_ns)),

@@ -117,9 +117,11 @@ class SimulatedImages:
         """The number of images, including those being pulled."""
         return len(self._records)
 
-    def is_pulling(self, now_ns: int) -> bool:
-        """Whether a new image is still on its way."""
-        return self._busy_until_ns > now_ns and max(self._ready_ns.values(), default=0) > now_ns
+    def next_arrival_ns(self, now_ns: int) -> int | None:
+        """When the next new image will be on the node, or None if none is on its way."""
+        if self._busy_until_ns <= now_ns:
+            return None
+        return min((ready_ns for ready_ns in self._ready_ns.values() if ready_ns > now_ns), default=None)
 
     def list_images(self, now_ns: int) -> Sequence[ImageRecord]:
         """The pulled images, largest first and then by name."""
