@@ -216,4 +216,5 @@ def _is_predictable(link: Link, leader: Member) -> bool:
     profile: LinkProfile = link.profile
     if link.in_flight or profile.loss or profile.duplication or profile.reorder:
         return False
-    return 2 * (profile.latency_ns + profile.jitter_ns + profile.quantum_ns) < leader.tick_period_ns
+    rounding_ns_max = max(profile.quantum_ns - 1, 0)  # rounding an arrival up adds less than a whole quantum
+    return 2 * (profile.latency_ns + profile.jitter_ns + rounding_ns_max) < leader.tick_period_ns

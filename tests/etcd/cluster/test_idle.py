@@ -12,7 +12,8 @@ from tests.etcd.schedules.faults import set_links, stall_disk
 
 RUNS = int(os.environ.get("KUBESIM_IDLE_RUNS", "45"))
 SLOW = LinkProfile(latency_ns=12 * MILLISECOND, jitter_ns=20 * MILLISECOND)  # heartbeats are in flight half of the time
-LINKS = (DEFAULT_LINK, SLOW, SLOW, LinkProfile(latency_ns=3 * MILLISECOND, quantum_ns=7 * MILLISECOND))
+SLOWEST = LinkProfile(latency_ns=10 * MILLISECOND, quantum_ns=40 * MILLISECOND)  # of ``Cluster(watch_latency="20ms")``, and just skipped
+LINKS = (DEFAULT_LINK, SLOW, SLOW, LinkProfile(latency_ns=3 * MILLISECOND, quantum_ns=7 * MILLISECOND), SLOWEST)
 BAD_LINKS = (LinkProfile(latency_ns=70 * MILLISECOND), LinkProfile(jitter_ns=MILLISECOND, loss=0.3, duplication=0.1, reorder=0.1))
 
 
