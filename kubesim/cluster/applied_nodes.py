@@ -5,9 +5,10 @@ without making an API request. ``decoded.item`` is the object's place in the man
 resource to the path of its Pod template.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from kubesim.api.documents import value_at
+from kubesim.api.meta import labels_of
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.api_client import ApiClient
@@ -70,6 +71,13 @@ def unknown_node_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> I
         name = value_at(each.object, f"{TEMPLATES[resource]}.spec.nodeName")
         if name and apiserver.peek("nodes", "", name) is None:
             yield each.item.warning(f'nodeName: there is no node "{name}"; Pods bound to it are garbage collected')
+
+
+def warn_if_without_zone(stored: Iterable[Object], warnings: list[Problem]) -> None:
+    """Warn, once for a cluster, if one of the objects is a Node that the option ``zones`` has not reached."""
+    problem = Problem("zones", f"has no effect on nodes that are added later; give them the label {nodes.ZONE}")
+    if any(obj.get("kind") == "Node" and nodes.ZONE not in labels_of(obj) for obj in stored) and problem not in warnings:
+        warnings.append(problem)
 
 
 def start(kubelets: Kubelets, node: Object) -> None:

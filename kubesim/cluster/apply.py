@@ -47,7 +47,7 @@ INSTALL_ORDER = {resource: rank for rank, resource in enumerate((DEFINITIONS, *P
 class Applier:
     """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``. ``call`` replaces ``apiserver.call`` for the writes.
 
-    ``snapshot`` is what the cluster was started from.
+    ``snapshot`` is what the cluster was started from. ``has_zones`` says whether it was given the option ``zones``.
     """
 
     def __init__(
@@ -56,7 +56,9 @@ class Applier:
         kubelets: Kubelets | None = None,
         call: Callable[[Request], Any] | None = None,
         snapshot: "Snapshot | None" = None,
+        has_zones: bool = False,
     ) -> None:
+        self._has_zones = has_zones
         self._apiserver = apiserver
         self._call = call or apiserver.call
         self._kubelets = kubelets
@@ -102,6 +104,8 @@ class Applier:
             stored[each.position] = self._write(each, requests[each.position], seen[each.position], kubelets)
             warnings += map(each.item.warning, requests[each.position].options.get("warnings", ()))
         warnings += applied_nodes.unknown_node_warnings(self._apiserver, objects)
+        if self._has_zones:
+            applied_nodes.warn_if_without_zone(stored.values(), warnings)
         warnings += applied_devices.device_warnings(self._apiserver, objects)
         warnings += kwok_annotations.unread_annotation_warnings(self._apiserver, objects)
         return [stored[position] for position in sorted(stored)]

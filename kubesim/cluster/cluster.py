@@ -112,11 +112,12 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         seed: Seeds all random choices. The same seed and calls give the same ``digest``.
         kubernetes_version: ``"1.34"`` to ``"1.37"``, with or without a patch. Default: that of the dump, or else ``"1.36"``.
         feature_gates: By upstream's names, such as ``{"GenericWorkload": True}``. One that is not modelled is named in ``warnings``.
-        zones: Spread the nodes that have no zone label over ``zone-1`` to ``zone-N``.
+        zones: Spread the initial nodes that have no zone label over ``zone-1`` to ``zone-N``. ``add_nodes`` assigns no zone.
         start_time: When the clock starts; UTC unless it has an offset. Default: ``"2026-01-01T00:00:00Z"``.
         start_ns: The same in nanoseconds since 1970.
         watch_latency: The delay from a write to its watch events, at most a minute. Default: 1 ms. With several control planes, this
-            option also sets the latency of the whole network, etcd's included. Use a small value there, such as 20 ms.
+            option also sets the latency of the whole network, etcd's included. Use a small value there, such as 20 ms:
+            above that, idle time is no longer skipped.
         scheduler_config: A KubeSchedulerConfiguration as a dict or a file, or a ``SchedulerConfig``.
         scheduler_plugins: Custom plugin classes. Without ``scheduler_config`` they join the default profile; with it, only those that
             it enables run, and the others are named in ``warnings``.
@@ -229,7 +230,11 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.supervisor = Supervisor(self.parts)
         cluster = weakref.proxy(self)  # a server replaces the supervisor later; a strong reference would be a cycle
         self._applier = Applier(
-            self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request), self.config.snapshot
+            self.apiserver,
+            self.parts.kubelets,
+            lambda request: spawned.send(cluster.supervisor, request),
+            self.config.snapshot,
+            has_zones=self.config.zones > 0,
         )
         self.journal = Journal(self.kernel)
         store = self.apiserver.store if isinstance(self.apiserver, ApiServer) else None

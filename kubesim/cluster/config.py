@@ -86,6 +86,9 @@ class ClusterConfig:
     controllers: str = "*"
     local_apiserver: bool = False  # whether each scheduler and controller manager uses its host's apiserver, not the load balancers
     outage_errors: str = "status"  # what the HTTP requests of programs get during an outage of several control planes
+    # The next two only record what was given. Its effect is in ``scheduler`` and ``nodes``.
+    scheduler_overrides: tuple[str, ...] = field(default=(), compare=False)  # which of the options ``tie_break`` and ``backlog``
+    zones: int = field(default=0, compare=False)
 
     def __setstate__(self, state: dict[str, object] | list[object]) -> None:
         """Also read the pickles of kubesim 0.11 and earlier, which list the values of the first fields."""
@@ -243,8 +246,10 @@ def configure(
     rest["release"] = configure_release(kubernetes_version, feature_gates, base_release)
     if scheduler_config is not None or tie_break or backlog or rest["release"] != DEFAULT_RELEASE:
         rest["scheduler"] = scheduler
+    rest["scheduler_overrides"] = tuple(name for name, value in (("tie_break", tie_break), ("backlog", backlog)) if value)
+    rest["zones"] = _from_numpy(zones)
     node_objects, rest["autoscaler"] = _nodes_and_autoscaler(nodes, snapshot, autoscaler, pools, autoscaler_options, warnings)
-    zoned = with_zones(node_objects, _from_numpy(zones))
+    zoned = with_zones(node_objects, rest["zones"])
     if zones and zoned == node_objects:
         warnings.append(Problem("zones", "has no effect, because it applies to new nodes without a zone, and there is none"))
     config = ClusterConfig(tuple(zoned), _from_numpy(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
@@ -294,7 +299,7 @@ def _nodes_and_autoscaler(
 
 _default_nodes = cache(make_nodes)  # the Nodes are read-only, so small clusters can share them and the caches keyed on them
 
-_DERIVED_FIELDS = ("scheduler", "watch_latency_ns", "warnings", "release")
+_DERIVED_FIELDS = ("scheduler", "scheduler_overrides", "watch_latency_ns", "warnings", "release")
 # The configuration arguments of ``Cluster``, with their defaults.
 OPTIONS: dict[str, Any] = {
     **{each.name: each.default for each in fields(ClusterConfig) if each.name not in _DERIVED_FIELDS},

@@ -28,14 +28,17 @@ from kubesim.errors import ForkError
 from kubesim.forking.branching import Branching
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
-from kubesim.scheduler import SchedulerConfig, with_release
+from kubesim.scheduler import SchedulerConfig, configure_scheduler, with_release
 from kubesim.snapshot.model import BYTES_MAX, DumpSource, Snapshot, SnapshotError
 from kubesim.types import Object
 
 # Fields of the configuration that a saved cluster stores as they are.
 SAVED_OPTIONS = ("seed", "timeline_entries_max", "controllers", "images", "proxy_mode", "shuffle_ties", "debug", "record")
 # Fields that are saved in another form or handled separately, so ``save`` does not list them as lost.
-SAVED_AS_STATE = ("nodes", "watch_latency_ns", "start_ns", "snapshot", "warnings", "control_planes", "etcd_members", "release")
+SAVED_AS_STATE = (
+    "nodes", "zones", "watch_latency_ns", "start_ns", "snapshot", "warnings", "control_planes", "etcd_members", "release",
+    "scheduler_overrides",
+)  # fmt: skip
 # Fields of the configuration that may hold code, with the options that set them.
 CODE_OPTIONS = {"scheduler": "scheduler_config", "scheduler_plugins": "scheduler_plugins", "model": "model", "kubelet": "kubelet"}
 
@@ -253,19 +256,28 @@ def capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     if config.has_upstream_errors:  # the default is left out, so that earlier releases can open the file
         snapshot.options["outage_errors"] = config.outage_errors
     snapshot.unsaved_options = [option for field, option in CODE_OPTIONS.items() if getattr(config, field)]
-    scheduler = config.scheduler
     snapshot.release = config.release
-    if scheduler and _has_only_plain_values(scheduler):
-        snapshot.options |= {"tie_break": scheduler.tie_break, "backlog": scheduler.backlog}
-        snapshot.unsaved_options.remove("scheduler_config")
+    _capture_scheduler(config, snapshot)
     if config.is_spread:  # the control plane runs on several hosts
         snapshot.warnings = ["the cluster was saved with several control plane hosts, and now has a control plane in one process"]
     return snapshot
 
 
-def _has_only_plain_values(scheduler: SchedulerConfig) -> bool:
-    plain = SchedulerConfig(tie_break=scheduler.tie_break, backlog=scheduler.backlog)
-    return scheduler == with_release(plain, scheduler.release)
+def _capture_scheduler(config: ClusterConfig, snapshot: Snapshot) -> None:
+    """Save the scheduler's plain options, and do not ask for ``scheduler_config`` if the other options lead to the same settings.
+
+    An option that was not given is left out where possible, since it would override the configuration that ``load`` gets.
+    """
+    scheduler = config.scheduler
+    if scheduler is None:
+        return
+    values = {"tie_break": scheduler.tie_break, "backlog": scheduler.backlog}
+    rebuilt = configure_scheduler(None, config.scheduler_plugins, scheduler.tie_break, scheduler.backlog)
+    if scheduler == with_release(rebuilt, scheduler.release):
+        snapshot.unsaved_options.remove("scheduler_config")
+        default = SchedulerConfig()
+        snapshot.options |= {name: value for name, value in values.items() if value != getattr(default, name)}
+    snapshot.options |= {name: values[name] for name in config.scheduler_overrides}
 
 
 def _mutable_state(obj: dict[str, Any]) -> tuple[object, ...]:

@@ -34,6 +34,8 @@ FIELDS: dict[type, set[str]] = {
         # These configure parts of a cluster that neither loop has.
         "timeline_entries_max", "proxy_mode", "model", "balancing", "local_apiserver", "election", "scheduler_door", "warnings", "images",
         "outage_errors",
+        # These only record options whose effect is in other fields.
+        "scheduler_overrides", "zones",
     },
     ReplayConfig: {"queue", "quotas", "borrowing", "policy", "checkpoint_ns", "checkpoint_cost_ns", "restart_cost"},
     BatchQueue: {"order", "backfill", "rank", "blocking", "interval", "suspend", "resume_cost"},

@@ -1,0 +1,145 @@
+"""An option of ``Cluster`` works beside another option or operation. ``tests/property/clusters`` searches for more such pairs."""
+
+import pytest
+
+from kubesim import Cluster, SnapshotError
+from kubesim.kernel.time import SECOND
+from kubesim.kubelet.config import KubeletConfig
+from kubesim.scheduler import SchedulerConfig
+from kubesim.testing import builders
+from tests.cluster.specimens import definition, kite
+from tests.property.controllers.other_clients import allow, refuse
+from tests.property.studies.replay_cases import Crowded
+
+pytestmark = pytest.mark.slow
+
+MASTERS = ("master-1", "master-2", "master-3")
+SAMPLING = SchedulerConfig(percentage=50)
+FIRST = SchedulerConfig(tie_break="first")
+UNPERIODIC = KubeletConfig(node_status_period_ns=0)
+
+
+def reloaded(cluster, folder, **options):
+    cluster.save(folder / "saved.json")
+    return Cluster.load(folder / "saved.json", **options)
+
+
+def run_briefly(cluster, seconds):
+    """Fail instead of hanging if the cluster has an event in each nanosecond."""
+    kernel = cluster.kernel
+    until_ns = kernel.now_ns + seconds * SECOND
+    count_max = kernel.dispatched_count + 2000
+    while 0 <= kernel.next_time() <= until_ns:
+        kernel.run_due(kernel.next_time())
+        assert kernel.dispatched_count < count_max
+
+
+def image_count(cluster):
+    return len(cluster.get("Node", "node-1")["status"].get("images", ()))
+
+
+# -- custom kinds on several control planes
+
+
+def test_custom_objects_are_listed_saved_and_applied_while_no_apiserver_runs(tmp_path):
+    cluster = Cluster(1, control_planes=3)
+    cluster.apply(definition(), kite(size=1))
+    cluster.crash("kube-apiserver", "10s")
+    assert len(list(cluster.objects("Kite"))) == 1
+    assert len(reloaded(cluster, tmp_path).list("Kite")) == 1
+    cluster.apply(kite(size=2))
+    assert cluster.get("Kite", "red")["spec"] == {"size": 2}
+
+
+@pytest.mark.parametrize("host", MASTERS)
+def test_a_new_kind_and_its_new_field_are_known_while_a_host_is_isolated(host):
+    cluster = Cluster(1, control_planes=3)
+    cluster.hosts[host].isolate()
+    cluster.run_for("20s").apply(definition(), kite(size=1))
+    cluster.apply(definition(colour={"type": "string"}), kite(colour="red"))
+    assert cluster.get("Kite", "red")["spec"] == {"colour": "red"}
+
+
+def test_a_kind_that_the_last_running_apiservers_have_missed_is_saved(tmp_path):
+    cluster = Cluster(1, control_planes=3)
+    cluster.hosts["master-1"].isolate()
+    cluster.run_for("20s").apply(definition(), kite(size=1))
+    for host in MASTERS[1:]:
+        cluster.crash("kube-apiserver", host=host)
+    assert len(reloaded(cluster, tmp_path).list("Kite")) == 1
+
+
+# -- the scheduler's options in a saved cluster
+
+
+@pytest.mark.parametrize("option", [{"kubernetes_version": "1.35"}, {"tie_break": "first"}, {"backlog": "upstream"}])
+def test_load_asks_for_no_scheduler_configuration_that_was_never_given(tmp_path, option):
+    cluster = Cluster(1, scheduler_plugins=[Crowded], **option)
+    assert reloaded(cluster, tmp_path, scheduler_plugins=[Crowded]).config.scheduler == cluster.config.scheduler
+
+
+def test_load_asks_for_a_configuration_that_keeps_a_plugin_from_running(tmp_path):
+    cluster = Cluster(1, scheduler_plugins=[Crowded], scheduler_config=SchedulerConfig())
+    with pytest.raises(SnapshotError, match="scheduler_config"):
+        reloaded(cluster, tmp_path, scheduler_plugins=[Crowded])
+
+
+@pytest.mark.parametrize("config", [SAMPLING, FIRST])
+@pytest.mark.parametrize("option", [{}, {"tie_break": "first"}, {"tie_break": "seeded"}, {"backlog": "upstream"}])
+def test_tie_break_and_backlog_are_saved_beside_a_scheduler_configuration(tmp_path, config, option):
+    cluster = Cluster(1, scheduler_config=config, **option)
+    loaded = reloaded(cluster, tmp_path, scheduler_config=config)
+    assert reloaded(loaded, tmp_path, scheduler_config=config).config.scheduler == cluster.config.scheduler
+
+
+def test_an_option_that_was_not_given_does_not_override_the_configuration_of_load(tmp_path):
+    loaded = reloaded(Cluster(1, kubernetes_version="1.35"), tmp_path, scheduler_config=FIRST)
+    assert loaded.config.scheduler.tie_break == "first"
+
+
+# -- later nodes
+
+
+def test_an_added_node_has_the_node_info_of_an_initial_one():
+    cluster = Cluster(1, kubernetes_version="1.34")
+    cluster.add_nodes(1)
+    initial = Cluster(2, kubernetes_version="1.34").get("Node", "node-2")
+    assert cluster.run_until_converged().get("Node", "node-2")["status"]["nodeInfo"] == initial["status"]["nodeInfo"]
+
+
+def test_only_a_later_node_without_a_zone_warns_that_zones_misses_it():
+    cluster = Cluster(2, zones=2)
+    cluster.apply(builders.node("node-1"), builders.node("zoned", labels={"topology.kubernetes.io/zone": "zone-1"}))
+    assert cluster.warnings == []
+    cluster.add_nodes(2)
+    cluster.add_nodes(1)
+    assert [warning.source for warning in cluster.warnings] == ["zones"]
+
+
+# -- a kubelet without a status period
+
+
+def test_a_kubelet_without_a_status_period_reports_each_image_once():
+    cluster = Cluster(1, kubelet=UNPERIODIC)
+    cluster.apply(builders.pod(name, image=f"{name}:1") for name in "abc")
+    run_briefly(cluster, 60)
+    assert image_count(cluster) == 3
+
+
+def test_a_kubelet_without_a_status_period_waits_before_it_repeats_a_refused_write():
+    cluster = Cluster(1, kubelet=UNPERIODIC)
+    refuse(cluster, "UPDATE nodes/status", refuses_kubelets=True)
+    cluster.apply(builders.pod())
+    run_briefly(cluster, 60)
+    assert image_count(cluster) == 0
+    allow(cluster)
+    assert image_count(cluster.run_for("11s")) == 1
+
+
+# -- idle time
+
+
+def test_three_control_planes_skip_idle_time_at_the_latency_that_the_reference_suggests():
+    cluster = Cluster(1, control_planes=3, watch_latency="20ms").run_for("1m")
+    before = cluster.kernel.dispatched_count
+    assert cluster.run_for("2m").kernel.dispatched_count - before < 2000
