@@ -38,6 +38,7 @@ CORE_PROPERTIES = (
     "tests/property/test_score_index.py",
     "tests/property/studies/test_queue_indexes.py",
     "tests/property/studies/test_tiny_replays.py",
+    "tests/property/clusters/test_tiny_clusters.py",
     "tests/property/test_quorum_machine.py",
     "tests/property/test_restarts.py",
     "tests/property/test_ha_control_plane.py",

@@ -316,7 +316,7 @@ def race_for_allocations(scene):
 def crash_between_writes(scene):
     """An apiserver reserves numbers, and dies before it writes their Service. The others free them, although the cluster is idle."""
     scene.converge()
-    host = scene.rng.choice(scene.masters[1:])
+    host = scene.rng.choice(scene.masters)
     address, port = "10.96.0.200", PORT_MIN + 5  # no other request gets these
     service = builders.service("interrupted", type="NodePort", clusterIP=address, ports=[{"port": 80, "nodePort": port}])
     scene.pinned_clients[host].link.send_once(create("services", "default", deepcopy(service)), lambda outcome: None)
@@ -343,7 +343,7 @@ def miss_new_policies(scene):
         return scene.call_each_apiserver(lambda: create("configmaps", namespace, deepcopy(obj)), count=3)
 
     assert set(create_everywhere()) == {200}  # each apiserver now knows that the namespace has no quota
-    begin(scene, scene.rng.choice(("fail-host", "pause-host")), host=scene.rng.choice(scene.masters[1:]), process="kube-apiserver")
+    begin(scene, scene.rng.choice(("fail-host", "pause-host")), host=scene.rng.choice(scene.masters), process="kube-apiserver")
     crd = definition()
     scene.call(create("customresourcedefinitions.apiextensions.k8s.io", "", crd))
     hard = {"configmaps": "4"}

@@ -117,9 +117,10 @@ class Scene:
                 self.reached.add("a lagging apiserver")
 
     def call(self, request):
-        """Return the response of the first host's apiserver."""
+        """Return the response of the first apiserver that serves."""
         outcomes = []
-        self.pinned_clients[self.masters[0]].link.send(request, outcomes.append)
+        host = next(host for host, process in self.plane.apiservers.items() if process.is_serving)
+        self.pinned_clients[host].link.send(request, outcomes.append)
         self.expect(f"a response to {request}", 5, lambda: outcomes)
         return outcomes[0]
 

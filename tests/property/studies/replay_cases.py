@@ -10,7 +10,6 @@ from typing import NamedTuple
 import numpy as np
 
 from kubesim import Allocator, BatchQueue, Hold
-from kubesim.client.leader_election import ElectionSettings
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.default import DefaultModel
@@ -355,7 +354,6 @@ MANIFESTS = [{
     "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
     "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}, "template": {"metadata": {"labels": {"app": "web"}}, "spec": WEB}},
 }]  # fmt: skip
-SPREAD = {"control_planes": 3, "until": "12s"}  # each second of several control planes costs more than most whole cases
 # name -> (weight, a function from the random numbers and the nodes to some options). What needs cluster mode is slow, and so is rare.
 OPTIONS = {
     "faults": (50, _draw_faults),
@@ -391,11 +389,8 @@ OPTIONS = {
     "manifests": (1, _values("manifests", MANIFESTS)),
     "cluster": (2, _one_of(
         {"model": DefaultModel()}, {"kubelet": KubeletConfig(shutdown_grace_ns=5 * SECOND)}, {"controllers": "*,-job-controller"},
-        {"shuffle_ties": True}, {"debug": True}, {"record": False},
+        {"shuffle_ties": True}, {"debug": True},
         {"scheduler_config": {"extenders": [EXTENDER]}, "extender_transport": pass_all_nodes},
-    )),
-    "control planes": (0.2, _one_of(
-        SPREAD | {"etcd_members": 1}, SPREAD | {"local_apiserver": True}, SPREAD | {"election": ElectionSettings(retry_ns=SECOND)},
     )),
 }  # fmt: skip
 NOT_BESIDE_ALLOCATORS = frozenset(("quotas", "policy", "autoscaler", "scheduler_plugins", "watch_latency"))

@@ -4,40 +4,32 @@ The claims: the run ends, no internal error escapes, the invariants of replay_ch
 ``tools/tiny_search.py`` runs the cases in other processes, so a crash or a hang is reported with its shrunk case, and the search goes on.
 """
 
-import secrets
-import sys
 from inspect import signature
-from pathlib import Path
 from random import Random
 
 import pytest
-from hypothesis import settings
 
 import kubesim
 from kubesim import Allocator, BatchQueue
 from kubesim.cluster.options import ClusterSettings
-from tests import zygote
 from tests.property.studies.replay_cases import FPGA, OPTIONS, draw_case, given_fields
+from tests.property.studies.replay_checks import unless_refused
+from tests.property.tiny_searches import assert_search_passes, search
 
-ROOT = Path(__file__).parents[3]
 PARAMETERS = signature(kubesim.replay).parameters
 FIXED_CASES = 150  # in ``make test``
 NEW_CASES = 8000  # for each seed of ``make seeds``
-NEVER_DRAWN = {"external_scheduler"}  # it is another program, which runs in real time; see tests/studies/test_external_scheduler.py
-
-
-def search(*arguments):
-    return zygote.run([sys.executable, *arguments], cwd=ROOT, timeout=7200)
+NEVER_DRAWN = {
+    "external_scheduler",  # it is another program, which runs in real time; see tests/studies/test_external_scheduler.py
+    # A replay refuses several control planes, and a cluster that records nothing. Tiny clusters run these.
+    *("control_planes", "etcd_members", "local_apiserver", "election", "record"),
+}
+JOBS = [{"arrival": arrival, "duration": 10, "cpu": 1} for arrival in (0, 9, 15)]
+NODES = [{"name": "n0", "cpu": 4, "memory_gib": 8}]
 
 
 def test_tiny_replays_end_and_keep_the_invariants(pytestconfig):
-    if settings().derandomize:
-        first_seed, count = 0, FIXED_CASES
-    else:
-        first_seed, count = int(pytestconfig.getoption("--hypothesis-seed") or secrets.randbelow(10**9)) * NEW_CASES, NEW_CASES
-    done = search("-m", "tools.tiny_search", f"--first={first_seed}", f"--cases={count}")
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert f"tiny: {count:,} cases" in done.stdout
+    assert_search_passes(pytestconfig, FIXED_CASES, NEW_CASES)
 
 
 def drawn_names(options):
@@ -50,16 +42,30 @@ def drawn_names(options):
         yield from (f"{type(queue).__name__}.{name}" for name in given_fields(queue))
 
 
-def test_every_option_is_drawn():
-    """If this fails for an option that you have added, give it a place in ``OPTIONS`` of replay_cases.py."""
+def has_result(options):
+    return unless_refused(kubesim.replay, JOBS, NODES, **options) is not None
+
+
+@pytest.mark.slow
+def test_every_option_runs():
+    """If this fails for an option that you have added, give it a place in ``OPTIONS`` of replay_cases.py. A refusal does not count."""
     expected = {*PARAMETERS, *ClusterSettings.__annotations__} - {"trace", "nodes", "options"}
     expected |= {f"{kind.__name__}.{name}" for kind in (BatchQueue, Allocator) for name in signature(kind).parameters}
-    drawn = [draw_case(seed).options for seed in range(300)]
+    drawn = [{name: draw_case(seed).options[name] for name in ("seed", "queue")} for seed in range(300)]
     rng = Random(0)
-    for weight, draw in OPTIONS.values():  # so few cases lack some of the rare ones
+    for entry, (weight, draw) in OPTIONS.items():
         assert weight > 0
-        drawn += [draw(rng, [{"name": "n0"}]) for _ in range(100)]
-    assert expected - {name for options in drawn for name in drawn_names(options)} == NEVER_DRAWN
+        drawn += [draw(rng, NODES) for _ in range(100)]
+        assert any(map(has_result, drawn[-100:])), f"every replay with {entry} is refused"
+    drawn_in_all = set()
+    have_run = set()
+    for options in drawn:
+        names = set(drawn_names(options))
+        drawn_in_all |= names
+        if names - have_run and has_result(options):
+            have_run |= names
+    assert have_run == drawn_in_all
+    assert expected - have_run == NEVER_DRAWN
 
 
 def test_the_cases_have_the_combinations_that_no_other_property_draws():
