@@ -327,7 +327,10 @@ class NetworkLink:
         if self._last_ping_ns > self._last_received_ns and now_ns - self._last_received_ns >= self.settings.silence_ns_max:
             self._on_connection_lost(was_refused=False)
             return
-        if now_ns - self._last_received_ns >= self.settings.busy_ping_ns or now_ns - self._last_ping_ns >= self.settings.idle_ping_ns:
+        # Without any latency, a pong arrives in the instant of its ping. The time since then must not count as a new silence.
+        has_instant_pong = self._last_received_ns == self._last_ping_ns and not self._requests
+        is_silent = now_ns - self._last_received_ns >= self.settings.busy_ping_ns and not has_instant_pong
+        if is_silent or now_ns - self._last_ping_ns >= self.settings.idle_ping_ns:
             self._last_ping_ns = now_ns
             self._queue_frame(("ping", self._messages_sent + 1))
         if self._last_ping_ns > self._last_received_ns and not self._requests:  # a pong is outstanding
