@@ -38,9 +38,12 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
         _recover_container(container, statuses.get(container.parsed.name, default), now_ns)
         if is_frozen and container.status != RUNNING:
             container.ensure_history().due_ns = NEVER_NS
-    # An IP address or a container that has started implies that the volumes are mounted and the sandbox exists.
-    state.mounted = state.sandbox = bool(state.ip) or any(each.attempt for each in state.containers)
     conditions = {each["type"]: each for each in reported.get("conditions", ())}
+    # An IP address or a container that has started implies that the volumes are mounted and the sandbox exists. But after a reboot, the
+    # status says that the sandbox of those containers is gone.
+    lacks_sandbox = conditions.get(status.READY_TO_START, {}).get("status") == "False" and not is_frozen
+    has_started = any(each.attempt for each in state.containers)
+    state.mounted = state.sandbox = bool(state.ip) or (has_started and not lacks_sandbox)
     state.initialized |= state.phase == PHASE_RUNNING or conditions.get(status.INITIALIZED, {}).get("status") == "True"
     unreported = {"status": "Unknown", "lastTransitionTime": state.started}
     condition_types = KUBELET_CONDITIONS if state.parsed.may_restart_all else KUBELET_CONDITIONS[:-1]  # without ALL_RESTARTING

@@ -143,3 +143,22 @@ def test_three_control_planes_skip_idle_time_at_the_latency_that_the_reference_s
     cluster = Cluster(1, control_planes=3, watch_latency="20ms").run_for("1m")
     before = cluster.kernel.dispatched_count
     assert cluster.run_for("2m").kernel.dispatched_count - before < 2000
+
+
+def test_three_control_planes_without_latency_fall_idle_again_after_a_ping():
+    cluster = Cluster(1, control_planes=3, watch_latency="0s")
+    cluster.inject("slow-host", host="master-2", latency="50ms", duration="70s")
+    before = cluster.run_for("2m").kernel.dispatched_count
+    assert cluster.run_for("2m").kernel.dispatched_count - before < 2000
+
+
+# -- saving at a bad moment
+
+
+def test_a_pod_that_is_saved_just_after_a_reboot_gets_an_address_again(tmp_path):
+    cluster = Cluster(1)
+    cluster.apply(builders.pod())
+    cluster.run_until_converged().fail_node("node-1", "5s")
+    cluster.run_for("5010ms")
+    assert "podIP" not in cluster.get("Pod", "alone")["status"]
+    assert reloaded(cluster, tmp_path).run_until_converged().get("Pod", "alone")["status"].get("podIP")

@@ -23,7 +23,7 @@ POOLS = [{"name": "extra", "price": 1, "max": 2, "allocatable": {"cpu": 8, "memo
 
 def small_case(seed, *without):
     """Return a case without these entries of ``OPTIONS``. Some have a Deployment beside the trace, unless "manifests" is among them."""
-    case = draw_case(seed, SMALL, without={*without, "control planes"})
+    case = draw_case(seed, SMALL, without=without)
     if "manifests" not in without and seed % 8 == 0 and "mode" not in case.options:
         case.options["manifests"] = MANIFESTS
     return note_draw(case)
