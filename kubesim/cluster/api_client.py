@@ -67,7 +67,7 @@ class HAClient:
         self.writes_held_until_ns = 0  # a write is not sent before this time
         self._built_in = Registry(kinds_of(release))
         self._registry = registry
-        self._store = store
+        self.newest_store = store
         self.indexes = StoreIndexes(store)
 
     @property
@@ -120,7 +120,7 @@ class HAClient:
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
         """Return an object as it is stored in etcd, or None."""
         descriptor = self.registry.by_name.get(resource)
-        kv = None if descriptor is None else self._store().get(descriptor.key(namespace, name))
+        kv = None if descriptor is None else self.newest_store().get(descriptor.key(namespace, name))
         if descriptor is None or kv is None:
             return None
         return self.with_skipped_lease_renewals(as_read(descriptor, kv)) if resource in LAZILY_RENEWED else as_read(descriptor, kv)
@@ -128,7 +128,7 @@ class HAClient:
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """Return all objects of a resource as they are stored in etcd, in key order."""
         descriptor = self.registry.by_name.get(resource)
-        objects = [] if descriptor is None else all_as_read(descriptor, self._store().range(*descriptor.range(namespace)).kvs)
+        objects = [] if descriptor is None else all_as_read(descriptor, self.newest_store().range(*descriptor.range(namespace)).kvs)
         return list(map(self.with_skipped_lease_renewals, objects)) if resource in LAZILY_RENEWED else objects
 
 

@@ -16,9 +16,11 @@ from kubesim._core.observe.tally import is_removal
 from kubesim._core.store.revision_store import Listener, RevisionStore
 from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
+from kubesim.apiserver.metadata import stored_object
 from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request
 from kubesim.callables import check_sync_function, check_sync_result
+from kubesim.cluster.write_order import WriteOrder
 from kubesim.errors import Standstill
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
 from kubesim.kernel.standstill import culprit_of
@@ -97,15 +99,28 @@ class Callbacks:
         if number not in self._running:  # an action that outlasts its period skips ticks
             self._enqueue(number, None)
 
-    def add_watch(self, resource: str, matches: Callable[[Object], bool], present: list[Object], function: Callable[[Any], object]) -> int:
-        """Call ``function`` for each later change of the matching objects; ``present`` are the resource's objects now."""
+    def add_watch(
+        self, resource: str, matches: Callable[[Object], bool], present: list[Object], function: Callable[[Any], object],
+        order: WriteOrder | None = None,
+    ) -> int:  # fmt: skip
+        """Call ``function`` for each later change of the matching objects; ``present`` are the resource's objects now.
+
+        ``order`` is needed if there are several apiservers.
+        """
         number = self._register(function)
         matching_keys = {key_of(obj) for obj in present if matches(obj)}
 
         def on_write(time_ns: int, request: Request, obj: Object, revision: int) -> None:
-            if request.resource != resource:
-                return
-            if not is_removal(request, obj, revision) and matches(obj):
+            if order is not None:
+                if order.is_late(revision):
+                    return
+                for change in order.advance(revision):
+                    on_change(stored_object(change.previous if change.is_delete else change), change.is_delete)
+            if request.resource == resource:
+                on_change(obj, is_removal(request, obj, revision))
+
+        def on_change(obj: Object, is_removed: bool) -> None:
+            if not is_removed and matches(obj):
                 key = key_of(obj)
                 self._enqueue(number, ("MODIFIED" if key in matching_keys else "ADDED", obj))
                 matching_keys.add(key)

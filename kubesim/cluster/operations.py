@@ -18,6 +18,7 @@ from kubesim.api.selectors import SelectorSource, as_text
 from kubesim.apiserver.requests import patch
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.store_index import ByInvolvedName
+from kubesim.cluster.api_client import HAClient
 from kubesim.cluster.callbacks import Callbacks, Change, Handle
 from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes, time_ns
 from kubesim.cluster.draining import Drained, empty_nodes
@@ -26,6 +27,7 @@ from kubesim.cluster.names import resource_of
 from kubesim.cluster.node_names import NumberedNames, renumbered
 from kubesim.cluster.objects import ObjectsMixin
 from kubesim.cluster.selecting import select_nodes
+from kubesim.cluster.write_order import WriteOrder
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -151,7 +153,9 @@ class OperationsMixin(ObjectsMixin):
         resource = resource_of(apiserver, kind)
         fields = f"metadata.namespace={namespace}" if namespace and resource.namespaced else ""
         matches = compile_selection(resource, "", as_text(selector, label_selector), fields) or (lambda obj: True)
-        return self._cancellation_handle(self.callbacks.add_watch(resource.name, matches, apiserver.peek_all(resource.name), callback))
+        order = WriteOrder(apiserver.newest_store, resource) if isinstance(apiserver, HAClient) else None
+        number = self.callbacks.add_watch(resource.name, matches, apiserver.peek_all(resource.name), callback, order)
+        return self._cancellation_handle(number)
 
     def _cancellation_handle(self, number: int) -> Handle:
         return Handle(partial(self._cancel, number))

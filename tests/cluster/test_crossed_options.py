@@ -162,3 +162,23 @@ def test_a_pod_that_is_saved_just_after_a_reboot_gets_an_address_again(tmp_path)
     cluster.run_for("5010ms")
     assert "podIP" not in cluster.get("Pod", "alone")["status"]
     assert reloaded(cluster, tmp_path).run_until_converged().get("Pod", "alone")["status"].get("podIP")
+
+
+# -- a watch on several control planes
+
+
+@pytest.mark.parametrize("first_back", MASTERS)
+@pytest.mark.parametrize("fault", ["pause", "crash"])
+def test_a_watch_gets_each_change_in_order_although_its_apiserver_fails_before_etcd_answers(fault, first_back):
+    cluster = Cluster(2, control_planes=3)
+    seen = []
+    cluster.watch("Pod", lambda change: seen.append(int(change.object["metadata"]["resourceVersion"])))
+    [pod] = cluster.apply(builders.pod())
+    revision = int(pod["metadata"]["resourceVersion"])
+    while "nodeName" not in cluster.apiserver.peek("pods", "default", "alone")["spec"]:
+        cluster.run_for("100us")
+    for host in MASTERS:
+        cluster.inject(fault, component="kube-apiserver", host=host, duration="1s" if host == first_back else "70s")
+    cluster.run_for("2m")
+    changes = cluster.parts.store.changes(revision - 1)
+    assert seen == [change.mod_revision for change in changes if change.key.startswith(b"/registry/pods/")]

@@ -119,7 +119,7 @@ def watch_pods(cluster):
 
 def stored_objects(cluster):
     """Return the objects by their keys in etcd. This bypasses the apiservers, which may have forgotten a kind."""
-    store = cluster.apiserver._store() if cluster.config.is_spread else cluster.parts.store
+    store = cluster.apiserver.newest_store() if cluster.config.is_spread else cluster.parts.store
     records = store.range(b"/registry/", b"/registry0").kvs
     # A null means the same as a missing field, and a file leaves it out.
     return {record.key: _without_nulls(record.value) for record in records if isinstance(record.value, dict) and "metadata" in record.value}
