@@ -53,6 +53,7 @@ CORE_PROPERTIES = (
     "tests/property/apiserver/test_admission.py",
     "tests/property/apiserver/test_field_ownership.py",
     "tests/property/kubelet/test_kubelet_pods.py",
+    "tests/property/kubelet/test_eviction_monitor.py",
     "tests/property/scheduler/test_queueing_hints.py",
     "tests/property/scheduler/test_preemption_model.py",
     "tests/property/controllers/test_wake_ups.py",

@@ -288,6 +288,8 @@ class NodeAgent:
             self.resources.update(node)
             if status is not old_status:
                 self.status.stored_changed(old_status, status)
+                if self.monitor is not None and status.get("capacity") != old_status.get("capacity"):
+                    self.monitor.reschedule()
             if self.resizes:
                 retry_deferred_resizes(self)
 
@@ -401,6 +403,8 @@ class NodeAgent:
         for worker in list(self.workers.values()):
             worker.reconnect()
         self._handle_inbox(inbox)
+        if self.monitor is not None:  # the capacity may have changed meanwhile
+            self.monitor.reschedule()
 
     def _read_missed_node_changes(self) -> None:
         """Take over the labels, the taints and the status that the Node has now. Registration would otherwise bring back the old ones."""

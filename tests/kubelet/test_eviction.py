@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kubesim.api.conditions import is_true
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.eviction import images, ranking, thresholds
@@ -138,6 +139,68 @@ def test_one_pod_at_a_time_until_it_is_enough() -> None:
     assert w.converge()
     gone = [name for name in (f"pod-{index}" for index in range(4)) if w.status(name)["phase"] == "Failed"]
     assert gone == ["pod-0"]
+
+
+def fill(w: World, resource: str, mebibytes: int) -> None:
+    w.kubelets.node("node-0").ensure_monitor().reserve(resource, mebibytes * MI)
+
+
+def has_memory_pressure(w: World) -> bool:
+    return is_true(w.get("node-0", "nodes"), "MemoryPressure")
+
+
+@pytest.mark.parametrize("seconds", [15, 185, 605])
+def test_pressure_ends_five_minutes_after_the_last_check_that_saw_it(seconds: int) -> None:
+    w = world()
+    fill(w, "memory", 1000)
+    w.run(seconds)
+    fill(w, "memory", 0)
+    w.run(294)
+    assert has_memory_pressure(w)
+    w.run(2)
+    assert not has_memory_pressure(w)
+
+
+def test_a_pod_that_arrives_under_steady_pressure_stays() -> None:
+    """Upstream would evict it, and a DaemonSet would replace it without end."""
+    w = world()
+    fill(w, "memory", 1000)
+    w.run(15)
+    w.place(uses("late", "1Mi", request="1Mi"))
+    assert w.converge()
+    w.run(600)
+    assert w.status("late")["phase"] == "Running"
+
+
+def test_a_node_is_idle_while_its_minimum_reclaim_cannot_be_freed() -> None:
+    w = world(eviction_reclaim={"memory.available": "200Mi"})
+    fill(w, "memory", 1000)
+    w.run(15)
+    fill(w, "memory", 800)
+    assert w.converge()
+    assert has_memory_pressure(w)
+
+
+def test_a_change_at_the_instant_of_a_check_does_not_postpone_it() -> None:
+    w = world()
+    w.kernel.after(10 * SECOND, fill, w, "memory", 990)
+    fill(w, "memory", 1000)
+    w.run(11)
+    assert has_memory_pressure(w)
+
+
+def test_a_disk_that_fills_again_right_after_its_images_were_removed_evicts() -> None:
+    w = world(images={"*/big:*": Image(2000 * MI), "*": Image(0)})
+    w.place(pod("old", containers=[container(image="registry.example/big:1")], terminationGracePeriodSeconds=0))
+    w.place(pod())
+    w.run(175)
+    w.delete("old")
+    fill(w, "ephemeral-storage", 7500)
+    w.run(8)
+    assert w.status()["phase"] == "Running"
+    fill(w, "ephemeral-storage", 9500)
+    w.run(10)
+    assert w.status()["reason"] == "Evicted"
 
 
 def test_a_container_over_its_limit_is_killed() -> None:

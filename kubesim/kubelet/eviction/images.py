@@ -19,6 +19,11 @@ class UnusedImage(NamedTuple):
     pulled_ns: int
 
 
+def usage_at_high_threshold(capacity: int, high_percent: int) -> int:
+    """The lowest usage at which images are collected. Upstream rounds the usage up to whole percent."""
+    return capacity * (high_percent - 1) // 100 + 1
+
+
 def bytes_to_free(capacity: int, available: int, high_percent: int, low_percent: int) -> int:
     """How many bytes to free; 0 while usage is below the high threshold."""
     available = max(min(available, capacity), 0)

@@ -5,6 +5,12 @@ possible because each container's usage is a known function of time (a ``Curve``
 computed. So steady usage costs nothing. A node has no monitor at all until a container has a usage curve, a fault uses up memory or disk,
 or images fill a large part of the disk.
 
+A skipped check is one that would find the same thresholds met as the last, and do nothing. It counts as made before any other event of its
+instant.
+
+Pressure is *steady* once a check has found no Pod to evict, for as long as the same thresholds are due and no usage curve changes. Unlike
+upstream, a Pod that arrives then is not evicted: its DaemonSet would replace it without end.
+
 Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
 """
 
@@ -12,7 +18,7 @@ from collections.abc import Collection
 
 from kubesim.api import quantity
 from kubesim.api.curve import NEVER_NS, Curve, first_at_least
-from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, PRIORITY_NORMAL
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction import images as image_gc
@@ -45,10 +51,12 @@ class NodeMonitor:
         self._thresholds = agent.kubelets.thresholds
         self._met_since: dict[Threshold, int] = {}  # for each threshold that is met, the time since which it has been
         self._due_thresholds: list[Threshold] = []  # the met thresholds whose grace period is over
-        self._last_observed_ns: dict[str, int] = {}  # by condition: when one of its thresholds was last met
+        self._steady_thresholds: list[Threshold] = []  # the due thresholds while the pressure is steady
+        self._last_observed_ns: dict[str, int] = {}  # by condition: the last check that found one of its thresholds met
         self._evicted: Worker | None = None  # the Pod whose termination the next check waits for
         self._evicted_ns = 0
         self._check_timer = self._oom_timer = self._image_gc_timer = 0  # timer handles; 0 if no timer is set
+        self._check_ns = self._image_gc_ns = 0  # when these timers are due
         self._image_gc_failed = False
 
     # Changes of usage
@@ -73,6 +81,8 @@ class NodeMonitor:
         if worker is self._evicted:
             polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)  # rounded up
             self._check_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
+        if self._due_thresholds or self._image_gc_failed:  # its images may now be removed
+            self.reschedule()
 
     def resume(self, conditions: Collection[str]) -> None:
         """Take over the conditions that a former kubelet has set. The first check ends those whose thresholds are no longer met."""
@@ -96,6 +106,7 @@ class NodeMonitor:
         self.usage.running.clear()
         self._met_since = {}
         self._due_thresholds = []
+        self._steady_thresholds = []
         self._last_observed_ns = {}
         self.conditions = ()
         self._evicted = None
@@ -118,6 +129,12 @@ class NodeMonitor:
     def _applicable_thresholds(self) -> list[Threshold]:
         return [threshold for threshold in self._thresholds if self.capacity(RESOURCES[threshold.signal])]
 
+    def _met_thresholds(self, observations: dict[str, Observation]) -> list[Threshold]:
+        """The thresholds that are met, in eviction order. A due one stays met until its minimum reclaim has been freed too."""
+        applicable = self._applicable_thresholds()
+        met = thresholds.met(applicable, observations) + thresholds.met(self._due_thresholds, observations, enforce_reclaim=True)
+        return [each for each in applicable if each in met]
+
     def reschedule(self) -> None:
         """Schedule the next eviction check, image garbage collection and OOM kill.
 
@@ -129,39 +146,61 @@ class NodeMonitor:
         now_ns = self.kernel.now_ns
         self._schedule_oom_kill(now_ns)
         self._schedule_image_gc(now_ns)
-        if self._evicted is not None:
+        if self._evicted is None:
+            self._schedule_check(now_ns)
+
+    def _schedule_check(self, now_ns: int) -> None:
+        if self._check_timer and self._check_ns == now_ns:  # the check of this instant has yet to run
+            self._check_at(now_ns)
             return
-        applicable = self._applicable_thresholds()
-        met_now = thresholds.met(applicable, self.observe(now_ns))
-        # A check is needed when a threshold is crossed, a grace period ends, a condition expires, or a Pod exceeds a storage limit.
-        times = [self._threshold_crossing_ns(each, now_ns) for each in applicable if each not in met_now]
-        in_grace_period = (each for each in met_now if each in self._met_since and each not in self._due_thresholds)
-        times += [self._met_since[each] + each.grace_ns for each in in_grace_period]
-        observed = {thresholds.CONDITIONS[each.signal] for each in met_now}
-        period_ns = self.config.eviction_transition_ns
-        times += [last_ns + period_ns for name, last_ns in self._last_observed_ns.items() if name not in observed]
-        times += [self._limit_crossing_ns(uid, now_ns) for uid in self._tracked_pod_uids()]
-        if set(met_now) != set(self._met_since):
-            times.append(now_ns)
-        soonest_ns = min(times, default=NEVER_NS)
-        if soonest_ns < NEVER_NS:
-            self._check_at(self._next_tick(soonest_ns))
-        elif self._due_thresholds and self.usage.is_changing(now_ns):
-            self._check_at(self._next_tick(now_ns + 1), PRIORITY_BACKGROUND)  # a background timer: the cluster may count as idle
+        change_ns = self._next_change_ns(now_ns)
+        if self._needs_every_check(now_ns):
+            # These checks may go on for ever, so they alone do not keep the cluster from counting as idle.
+            is_awaited = change_ns < NEVER_NS or self._image_gc_timer
+            self._check_at(self._next_tick(now_ns), PRIORITY_NORMAL if is_awaited else PRIORITY_BACKGROUND)
+        elif change_ns < NEVER_NS:
+            self._check_at(self._next_tick(change_ns))
         else:
             self.kernel.cancel(self._check_timer)
             self._check_timer = 0
 
+    def _next_change_ns(self, now_ns: int) -> int:
+        """When a threshold is crossed, a grace period ends, a condition expires, or a Pod exceeds a storage limit; or NEVER_NS."""
+        has_other_thresholds = self._met_thresholds(self.observe(now_ns)) != list(self._met_since)
+        is_reclaiming = self._due_thresholds and self._due_thresholds != self._steady_thresholds
+        if has_other_thresholds or is_reclaiming:
+            return now_ns
+        times = [self._threshold_crossing_ns(each, now_ns) for each in self._applicable_thresholds() if each not in self._met_since]
+        times += [since_ns + each.grace_ns for each, since_ns in self._met_since.items() if each not in self._due_thresholds]
+        observed = self._observed_conditions()
+        transition_ns = self.config.eviction_transition_ns
+        times += [last_ns + transition_ns for name, last_ns in self._last_observed_ns.items() if name not in observed]
+        times += [self._limit_crossing_ns(uid, now_ns) for uid in self._tracked_pod_uids()]
+        return min(times, default=NEVER_NS)
+
+    def _needs_every_check(self, now_ns: int) -> bool:
+        """Whether a threshold is met while the usage changes, or while an image may become old enough to be removed for it."""
+        if self._met_since and self.usage.is_changing(self._last_tick(now_ns)):
+            return True
+        reclaims_disk = bool(self._due_thresholds) and RESOURCES[self._due_thresholds[0].signal] == DISK
+        return reclaims_disk and self._may_have_unused_images()
+
+    def _observed_conditions(self) -> set[str]:
+        """The conditions of the thresholds that the last check found met."""
+        return {thresholds.CONDITIONS[each.signal] for each in self._met_since}
+
+    def _last_tick(self, time_ns: int) -> int:
+        """The last tick of the monitoring interval that is at or before a time."""
+        return time_ns - (time_ns - self.agent.registered_ns) % self.config.eviction_monitor_ns
+
     def _next_tick(self, time_ns: int) -> int:
         """The first tick of the monitoring interval that is at or after a time, and later than now."""
-        start_ns, period_ns = self.agent.registered_ns, self.config.eviction_monitor_ns
-        earliest_ns = max(time_ns, self.kernel.now_ns + 1)
-        ticks = -(-(earliest_ns - start_ns) // period_ns)  # rounded up
-        return start_ns + ticks * period_ns
+        return self._last_tick(max(time_ns - 1, self.kernel.now_ns)) + self.config.eviction_monitor_ns
 
     def _check_at(self, time_ns: int, priority: int = PRIORITY_NORMAL) -> None:
         self.kernel.cancel(self._check_timer)
-        self._check_timer = self.kernel.at(time_ns, self._synchronize, priority=priority)
+        self._check_ns = time_ns
+        self._check_timer = self.kernel.at(time_ns, self._check, priority=priority)
 
     def _threshold_crossing_ns(self, threshold: Threshold, now_ns: int) -> int:
         resource = RESOURCES[threshold.signal]
@@ -172,6 +211,14 @@ class NodeMonitor:
 
     # Eviction
 
+    def _check(self) -> None:
+        """Account for the skipped checks, each of which would have observed the same conditions as the last one. Then check."""
+        if self._evicted is None:  # no check is due while an evicted Pod terminates
+            skipped_ns = self._last_tick(self.kernel.now_ns - 1)
+            for name in self._observed_conditions():
+                self._last_observed_ns[name] = max(self._last_observed_ns[name], skipped_ns)
+        self._synchronize()
+
     def _synchronize(self) -> None:
         """Check all thresholds and limits, update the conditions, and evict at most one Pod."""
         self._check_timer = 0
@@ -181,14 +228,11 @@ class NodeMonitor:
         self._evicted = None
         self.usage.images_bytes = agent.images.total_bytes
         observations = self.observe(now_ns)
-        applicable = self._applicable_thresholds()
-        met_thresholds = thresholds.met(applicable, observations)
-        # A threshold that is being acted on stays met until its minimum reclaim has been freed too.
-        not_yet_reclaimed = thresholds.met(self._due_thresholds, observations, enforce_reclaim=True)
-        met_thresholds += [each for each in not_yet_reclaimed if each not in met_thresholds]
-        self._met_since = thresholds.met_since(met_thresholds, self._met_since, now_ns)
-        self._update_conditions({thresholds.CONDITIONS[each.signal] for each in met_thresholds}, now_ns)
+        self._met_since = thresholds.met_since(self._met_thresholds(observations), self._met_since, now_ns)
+        self._update_conditions(self._observed_conditions(), now_ns)
         self._due_thresholds = thresholds.due(self._met_since, now_ns)
+        if self._due_thresholds != self._steady_thresholds or self.usage.is_changing(self._last_tick(now_ns - 1)):
+            self._steady_thresholds = []
         victim = self._evict_by_limit(now_ns)
         if victim is None and self._due_thresholds:
             victim = self._reclaim(observations, now_ns)
@@ -221,12 +265,22 @@ class NodeMonitor:
         """Under disk pressure, remove unused images first. If a threshold is still met, evict the top-ranked Pod and return it."""
         threshold = self._due_thresholds[0]
         resource = RESOURCES[threshold.signal]
-        self.agent.event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {resource}")
+        if not self._steady_thresholds:
+            self.agent.event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {resource}")
         if resource == DISK:
             self._remove_images(None, now_ns)  # None removes all that may be removed
             observations = self.observe(now_ns)
             if not thresholds.met(self._applicable_thresholds(), observations, enforce_reclaim=True):
                 return None
+        victim = None if self._steady_thresholds else self._evict_by_rank(observations, now_ns)
+        if victim is None:
+            self._steady_thresholds = self._due_thresholds
+        return victim
+
+    def _evict_by_rank(self, observations: dict[str, Observation], now_ns: int) -> Worker | None:
+        """Evict the top-ranked Pod for the first due threshold, and return it; None if all Pods are critical."""
+        threshold = self._due_thresholds[0]
+        resource = RESOURCES[threshold.signal]
         workers = [worker for worker in self.agent.workers.values() if not worker.state.terminating]
         for candidate in ranking.rank(self._candidates(workers, resource, now_ns)):
             if not candidate.is_critical:
@@ -284,19 +338,20 @@ class NodeMonitor:
     # Images
 
     def _schedule_image_gc(self, now_ns: int) -> None:
+        if self._image_gc_timer and self._image_gc_ns == now_ns:  # the collection of this instant has yet to run
+            return
         self.kernel.cancel(self._image_gc_timer)
         self._image_gc_timer = 0
         capacity = self.capacity(DISK)
         if not capacity:
             return
-        high_threshold_bytes = -(-capacity * self.config.image_gc_high_percent // 100)  # rounded up
-        full_ns = self.usage.time_of_reaching(DISK, now_ns, high_threshold_bytes)
-        would_fail_again = self._image_gc_failed and full_ns == now_ns and not self._unused_images()
+        full_ns = self.usage.time_of_reaching(DISK, now_ns, image_gc.usage_at_high_threshold(capacity, self.config.image_gc_high_percent))
+        would_fail_again = self._image_gc_failed and full_ns == now_ns and not self._may_have_unused_images()
         if full_ns < NEVER_NS and not would_fail_again:
             start_ns, period_ns = self.agent.registered_ns, self.config.image_gc_period_ns
             # The first tick of the collection period that is at or after ``full_ns``, and later than now.
-            time_ns = start_ns + ((max(full_ns - 1, now_ns) - start_ns) // period_ns + 1) * period_ns
-            self._image_gc_timer = self.kernel.at(time_ns, self._collect_images)
+            self._image_gc_ns = start_ns + ((max(full_ns - 1, now_ns) - start_ns) // period_ns + 1) * period_ns
+            self._image_gc_timer = self.kernel.at(self._image_gc_ns, self._collect_images, priority=PRIORITY_LATE)  # after a check
 
     def _collect_images(self) -> None:
         self._image_gc_timer = 0
@@ -317,6 +372,10 @@ class NodeMonitor:
         live_workers = (worker for worker in self.agent.workers.values() if not worker.state.done)
         used = {container.image for worker in live_workers for container in worker.state.parsed.containers}
         return [image for image in self.agent.images.gc_candidates(self.kernel.now_ns) if image.name not in used]
+
+    def _may_have_unused_images(self) -> bool:
+        """Whether an image is unused, or is being pulled for a Pod that may be gone."""
+        return self.agent.images.is_pulling(self.kernel.now_ns) or bool(self._unused_images())
 
     def _remove_images(self, wanted: int | None, now_ns: int) -> int:
         """Remove unused images to free ``wanted`` bytes, or as many as possible if it is None. Return the bytes freed."""

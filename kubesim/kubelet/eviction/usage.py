@@ -77,7 +77,7 @@ class NodeUsage:
     def is_changing(self, time_ns: int) -> bool:
         """Whether any usage curve still changes after a time."""
         return any(
-            curve.changes_after(time_ns - each.started_ns)
+            curve.changes_after(max(time_ns - each.started_ns, 0))
             for each in self.running.values()
             for resource in (MEMORY, DISK)
             for curve in each.curves_for(resource)
