@@ -169,7 +169,7 @@ def _show_backoff(state: PodState, container: Container, now_ns: int, calls: lis
     if now_ns >= history.due_ns:
         return
     name, index = container.parsed.name, container.parsed.index
-    if container.status == EXITED:
+    if history.reason not in PULL_ERRORS:
         assert history.backoff is not None
         container.keep_last_run(terminated_state(container))
         history.reason = "CrashLoopBackOff"
@@ -385,13 +385,14 @@ def _record_restart(container: Container, now_ns: int) -> None:
         container.restarts += 1
     if container.status == EXITED:
         container.keep_last_run(terminated_state(container))
-    if container.attempt and (container.status == EXITED or history.reason == "CrashLoopBackOff") and not history.force_restart:
+    has_crashed = container.status == EXITED or history.reason == "CrashLoopBackOff" or history.has_failed_probe
+    if container.attempt and has_crashed and not history.force_restart:
         if history.backoff is None:
             history.backoff = Backoff()
         history.backoff.record_retry(history.finished_ns, now_ns)
     history.reason = history.message = ""
     history.due_ns = history.show_backoff_ns = 0
-    history.stopping = history.force_restart = False
+    history.stopping = history.force_restart = history.has_failed_probe = False
 
 
 def _record_start_failure(container: Container, result: StartResult, now_ns: int) -> None:
@@ -438,6 +439,11 @@ def _on_exit(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> N
     history.show_backoff_ns = now_ns + RELIST_NS if backs_off else 0
     if state.parsed.may_restart_all and restart_rules.triggers_restart_all(container):
         state.restarting = True
+    if container.parsed.kind == APP and not restart_rules.restarts_by_exit_code(container) and restart_rules.should_restart(container):
+        # The API takes such an exit as final, and would refuse the restart. Upstream never reports it either, except in lastState.
+        container.keep_last_run(terminated_state(container))
+        container.status = WAITING
+        history.reason = "ContainerCreating"
     _sync(state, now_ns, calls)
 
 

@@ -107,6 +107,7 @@ class History:
     stopping: bool = False  # a STOP call is in progress
     hook_end_ns: int | None = None  # after a PRE_STOP call, when the hook ends
     force_restart: bool = False  # restart it regardless of the restart policy
+    has_failed_probe: bool = False  # a liveness or startup probe has had this run stopped
 
     def reset_backoffs(self) -> None:
         """Reset the back-offs, so that the container may start now."""

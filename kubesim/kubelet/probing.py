@@ -106,6 +106,7 @@ def _apply_result(state: PodState, container: Container, kind: int, success: boo
     name = PROBE_NAMES[kind].lower()
     grace_ns = state.parsed.grace_ns if probe_spec.grace_ns is None else probe_spec.grace_ns
     container.probes = None
+    container.ensure_history().has_failed_probe = True
     termination.stop_container(container, grace_ns, _killing_message(container.parsed, name), calls)
     return True
 

@@ -6,7 +6,8 @@ sandbox, beginning with the init containers, without back-off.
 A ``Container`` is the kubelet's state for one container. Its ``parsed`` attribute, a ``ParsedContainerSpec``, is the parsed spec, and its
 ``history`` has the last exit code and the back-off.
 
-Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container/helpers.go, kuberuntime_manager.go (getContainersToReset).
+Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container/helpers.go, kuberuntime_manager.go (computePodActions,
+getContainersToReset).
 """
 
 from kubesim.kubelet import termination
@@ -21,9 +22,17 @@ def should_restart(container: Container) -> bool:
     """Whether a container that has ended is to be started again."""
     history = container.history
     assert history is not None
+    # After a failed probe, upstream decides on the restart before it stops the container, so the exit code does not count.
+    by_probe = history.has_failed_probe and container.parsed.restart == "OnFailure"
+    return history.force_restart or by_probe or restarts_by_exit_code(container)
+
+
+def restarts_by_exit_code(container: Container) -> bool:
+    """Whether the container's policy or one of its rules restarts it after its last exit code."""
+    history = container.history
+    assert history is not None
     policy = container.parsed.restart
-    by_policy = policy == "Always" or (policy == "OnFailure" and history.exit_code != 0)
-    return history.force_restart or by_policy or bool(matching_action(container))
+    return policy == "Always" or (policy == "OnFailure" and history.exit_code != 0) or bool(matching_action(container))
 
 
 def matching_action(container: Container) -> str:

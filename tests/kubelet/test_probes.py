@@ -195,3 +195,12 @@ def test_only_a_readiness_probe_runs_on_while_its_pod_terminates(probe, stays_re
     assert is_true(cluster.run_for("9s").get("Pod", "web"), "Ready")  # it takes three failures
     assert is_true(cluster.run_for("8s").get("Pod", "web"), "Ready") == stays_ready
     assert any(each["reason"] == "Unhealthy" for each in cluster.list("Event")) != stays_ready
+
+
+def test_a_job_whose_liveness_probe_keeps_failing_fails_though_it_exits_with_0() -> None:
+    spec = {"restartPolicy": "OnFailure", "containers": [container(livenessProbe=probe())]}
+    annotations = {"kubesim.dev/live-for": "20s", "kubesim.dev/run-for": "never", "kubesim.dev/stop-exit-code": "0"}
+    job_spec = {"backoffLimit": 2, "template": {"metadata": {"annotations": annotations}, "spec": spec}}
+    cluster = Cluster(nodes=1, debug=True)
+    cluster.apply({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "hung"}, "spec": job_spec})
+    assert is_true(cluster.run_until_converged().get("Job", "hung"), "Failed")

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kubesim.apiserver.requests import patch
 from kubesim.kubelet.models.contract import Image
 from tests.kubelet.world import World, container, pod
 
@@ -74,3 +75,16 @@ def test_a_pod_that_cannot_restart_as_a_whole_says_nothing_of_it() -> None:
     world.place(pod(containers=[container(restartPolicy="Never", restartPolicyRules=[rule("Restart", "In", 42)])]))
     world.run(5)
     assert "AllContainersRestarting" not in world.conditions()
+
+
+@pytest.mark.parametrize("policy", ["Never", "OnFailure"])
+def test_a_new_image_restarts_a_container_without_reporting_a_final_exit(policy: str) -> None:
+    """The apiserver refuses a status in which a container runs again after an exit that its policy takes as final."""
+    world = World()
+    world.place(pod(annotations={"kubesim.dev/run-for": "never", "kubesim.dev/stop-exit-code": "0"}, restartPolicy=policy))
+    world.run(60)
+    new_image = {"spec": {"containers": [{"name": "app", "image": "registry.example/app:2"}]}}
+    world.send(patch("pods", "default", "web", new_image, "strategic"))
+    world.run(60)
+    [status] = world.status()["containerStatuses"]
+    assert (status["ready"], status["restartCount"], status["lastState"]["terminated"]["exitCode"]) == (True, 1, 0)

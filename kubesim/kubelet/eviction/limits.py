@@ -7,7 +7,7 @@ Upstream: pkg/kubelet/eviction/eviction_manager.go (localStorageEviction), qos/p
 """
 
 from kubesim.api import quantity
-from kubesim.api.resources import quantities_of
+from kubesim.api.resources import pod_limits, quantities_of
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY, amount
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, TrackedContainer
@@ -53,7 +53,7 @@ def has_limits(worker: Worker) -> bool:
     volumes = worker.pod["spec"].get("volumes") or ()
     if any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes):
         return True
-    return any(limit_of(container.spec, DISK) for container in worker.state.parsed.containers)
+    return DISK in pod_limits(worker.state.parsed.spec)
 
 
 def exceeded_limit_message(worker: Worker, tracked: list[TrackedContainer], time_ns: int) -> str:
@@ -70,12 +70,12 @@ def exceeded_limit_message(worker: Worker, tracked: list[TrackedContainer], time
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and 0 < quantity.value(limit) < bytes_by_volume.get(volume["name"], 0):
             return EMPTY_DIR_MESSAGE % (volume["name"], quantity.canonical(limit))
+    # The Pod's limit includes its sidecars and init containers. It applies to all containers, even if only one of them has set a limit.
+    pod_limit = pod_limits(worker.state.parsed.spec).get(DISK)
+    if pod_limit is not None and sum(each.used(DISK, time_ns) for each in tracked) + sum(bytes_by_volume.values()) > pod_limit:
+        return POD_LIMIT_MESSAGE % amount(pod_limit)
     containers = worker.state.parsed.containers
     limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind == APP}  # APP: a regular container
-    if any(limits.values()):  # upstream compares the usage of all containers with the sum of the limits that are set
-        total = sum(quantity.value(container_limit) for container_limit in limits.values() if container_limit)
-        if sum(each.used(DISK, time_ns) for each in tracked) + sum(bytes_by_volume.values()) > total:
-            return POD_LIMIT_MESSAGE % amount(total)
     for each in tracked:
         container_limit = limits.get(each.index)
         if not container_limit or worker.state.containers[each.index].status != RUNNING:

@@ -30,6 +30,7 @@ class Program(NamedTuple):
     codes: tuple = (0,)  # of each start; the last one repeats
     restart_codes: tuple = ()  # with these, it has the policy Never and a rule that restarts it
     stop_delay: float = 0
+    stop_code: int = SIGTERM  # with which it exits when it is told to
     pre_stop: int = 0
     probe_kind: str = ""
     probe: Probe | None = None
@@ -50,7 +51,7 @@ def stopped(program, time, grace, turn=0):
     allowed = max(deadline - signalled, TERM_SECONDS_MIN)
     if program.stop_delay > allowed:
         return signalled + allowed, SIGKILL
-    return signalled + program.stop_delay, SIGTERM
+    return signalled + program.stop_delay, program.stop_code
 
 
 def probe_times(program):
@@ -66,10 +67,10 @@ def probe_times(program):
     return (inf if program.role == "init" else 0), inf
 
 
-def is_restarted(program, policy, code):
+def is_restarted(program, policy, code, has_failed_probe):
     if program.restart_codes:
         return code in program.restart_codes
-    if code:
+    if code or has_failed_probe:
         return policy != "Never"
     return policy == "Always" and program.role != "init"
 
@@ -80,10 +81,11 @@ def runs_of(program, start, policy, grace, horizon):
     delay = 0
     for attempt in count():
         length, code = program.run_for, program.codes[min(attempt, len(program.codes) - 1)]
-        if killed < length:
+        has_failed_probe = killed < length
+        if has_failed_probe:
             length, code = stopped(program, killed, grace)
         yield Run(start, start + ready if ready < length else inf, start + length, code)
-        if start + length > horizon or not is_restarted(program, policy, code):
+        if start + length > horizon or not is_restarted(program, policy, code, has_failed_probe):
             return
         if length > 600:
             delay = 0

@@ -14,7 +14,7 @@ from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.testing.generate.choices import MERGED, OneOf, maybe, rarely
 from kubesim.testing.generate.specs import FLAG, manifest
 from tests.kubelet.world import World, container, pod
-from tests.property.kubelet.pod_model import SIGTERM, Probe, Program, Run, terminated, undisturbed
+from tests.property.kubelet.pod_model import Probe, Program, Run, terminated, undisturbed
 from tests.property.seeded import drawing, for_seeds
 
 INSTANT = Latencies(*[(1_000, 1_000)] * 7)
@@ -30,6 +30,7 @@ KILLING_PROBE = {
     "probe": [OneOf(1, 4), *PROBE[1:]],
     "turn": OneOf(2.5, 11.5),
     "stop_delay": 0.003,
+    "stop_code": maybe(0),
 }
 INIT = OneOf({"role": "init", **WORK, "run_for": 2.017}, {"role": "sidecar", **STOP, MERGED: maybe(READINESS, SLOW_START)})
 MAIN = {"role": "main", MERGED: OneOf(WORK, WORK | READINESS, STOP, STOP | READINESS, KILLING_PROBE)}
@@ -69,7 +70,7 @@ def pod_of(programs, **spec):
             "run-for": "never" if program.run_for == inf else program.run_for,
             "exit-code": ",".join(map(str, program.codes)),
             "stop-delay": program.stop_delay,
-            "stop-exit-code": SIGTERM,
+            "stop-exit-code": program.stop_code,
             "live-for" if program.probe_kind == "liveness" else "ready-after": program.turn,
         }
         annotations |= {f"kubesim.dev/{name}.{program.name}": str(value) for name, value in settings.items()}
@@ -90,8 +91,9 @@ def reported_runs(reports):
                 runs[name].append(Run(time, inf, inf, 0))
             if is_running and each["ready"] and runs[name][-1].ready == inf:
                 runs[name][-1] = runs[name][-1]._replace(ready=time)
-            if "terminated" in each["state"] and name in runs and runs[name][-1].end == inf:
-                runs[name][-1] = runs[name][-1]._replace(end=time, code=each["state"]["terminated"]["exitCode"])
+            ended = each["lastState" if "waiting" in each["state"] else "state"].get("terminated")
+            if ended and name in runs and runs[name][-1].end == inf:
+                runs[name][-1] = runs[name][-1]._replace(end=time, code=ended["exitCode"])
     return runs
 
 
@@ -111,6 +113,7 @@ def check_summary(programs, status):
 
 
 @for_seeds(200)
+@example(seed=2900269128)  # under OnFailure, a probe stops a container that exits with 0
 @example(seed=3110456910)  # an init container succeeds after a back-off, and the next one fails
 def test_containers_start_and_stop_as_in_the_model(seed):
     draw = drawing(seed)
@@ -322,3 +325,24 @@ def test_a_pod_fails_once_it_exceeds_a_limit(seed):
     assert world.status()["phase"] == "Running"
     world.run(20 if peak > 100 else 200)
     assert world.status()["phase"] == ("Failed" if peak > 100 else "Running")
+
+
+DISK_USER = {"limit": maybe(100, 300), "usage": OneOf(0, 90, 160)}  # in Mi
+
+
+@for_seeds(30)
+def test_a_pod_fails_once_its_containers_together_exceed_its_disk_limit(seed):
+    """That limit is the sum over containers and sidecars, or that of an init container if it is larger. Each container has its own too."""
+    init, sidecar, main = drawing(seed)([{"limit": rarely(200, 500)}, DISK_USER, DISK_USER])
+
+    def with_limit(name, user, **fields):
+        return container(name, resources={"limits": {"ephemeral-storage": f"{user['limit']}Mi"} if "limit" in user else {}}, **fields)
+
+    usage = {f"kubesim.dev/usage-ephemeral-storage.{name}": f"{user['usage']}Mi" for name, user in (("sidecar", sidecar), ("main", main))}
+    first = [with_limit("init", init), with_limit("sidecar", sidecar, restartPolicy="Always")]
+    world = new_world()
+    world.place(pod(annotations=usage, initContainers=first, containers=[with_limit("main", main)]))
+    world.run(30)
+    pod_limit = max(init.get("limit", 0), sidecar.get("limit", 0) + main.get("limit", 0)) or inf
+    is_evicted = sidecar["usage"] + main["usage"] > pod_limit or main["usage"] > main.get("limit", inf)
+    assert world.status()["phase"] == ("Failed" if is_evicted else "Running")
