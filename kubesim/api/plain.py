@@ -13,7 +13,7 @@ from typing import Any
 
 from kubesim._core.api.trees import NotJson, TreeInterner, copy
 
-__all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "is_object", "to_json_type"]
+__all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "from_numpy", "is_object", "to_json_type"]
 
 DEPTH_MAX = 128
 VALUES_MAX = 5_000_000  # the most values that one object may contain
@@ -38,6 +38,14 @@ def is_object(value: Any) -> bool:
     if isinstance(value, Mapping):
         return True
     return any(hasattr(value, name) for name in ("attribute_map", "model_dump", "to_dict"))
+
+
+def from_numpy(value: Any) -> Any:
+    """Convert a numpy scalar or array to Python's types. Any other value stays as it is, and so does a time, which would lose its unit."""
+    kind = getattr(getattr(value, "dtype", None), "kind", None)
+    if kind in (None, "m", "M"):
+        return value
+    return float(str(value)) if kind == "f" and not value.shape else value.tolist()  # the float32 0.1 means 0.1, not 0.10000000149
 
 
 def to_json_type(value: Any) -> Any:
@@ -81,8 +89,8 @@ def _from_library(value: Any) -> Any:
         return value.model_dump(by_alias=True, exclude_none=True)
     if hasattr(value, "to_dict"):  # kr8s, lightkube, the dynamic client
         return dict(value.to_dict())
-    if hasattr(value, "dtype"):  # numpy; the float32 0.1 means 0.1, not 0.10000000149
-        return float(str(value)) if value.dtype.kind == "f" and not value.shape else value.tolist()
+    if hasattr(value, "dtype"):  # numpy
+        return value.tolist() if value.dtype.kind in "mM" else from_numpy(value)
     if hasattr(value, "timestamp"):  # datetime; without a zone it is UTC
         return value.isoformat() if value.utcoffset() else value.replace(tzinfo=None).isoformat() + "Z"
     return value.isoformat() if hasattr(value, "isoformat") else value

@@ -9,6 +9,7 @@ from functools import cache
 from inspect import signature
 from typing import TYPE_CHECKING, Any, cast
 
+from kubesim.api.plain import from_numpy
 from kubesim.api.problems import Problem
 from kubesim.api.release import DEFAULT_RELEASE, FeatureGates, Release, configure_release
 from kubesim.client.leader_election import ElectionSettings
@@ -229,7 +230,7 @@ def configure(
     # An integer is read as nanoseconds. Warn only if it is so small that the user probably meant another unit.
     if isinstance(watch_latency, int) and 0 < watch_latency < MICROSECOND:
         warnings += filter(None, [unit_warning("watch_latency", watch_latency)])
-    rest = {name: _from_numpy(value) for name, value in rest.items()}
+    rest = {name: from_numpy(value) for name, value in rest.items()}
     if start_time is not None:
         if "start_ns" in rest and not rest.get("snapshot"):
             warnings.append(Problem("start_ns", "has no effect beside start_time"))
@@ -247,12 +248,12 @@ def configure(
     if scheduler_config is not None or tie_break or backlog or rest["release"] != DEFAULT_RELEASE:
         rest["scheduler"] = scheduler
     rest["scheduler_overrides"] = tuple(name for name, value in (("tie_break", tie_break), ("backlog", backlog)) if value)
-    rest["zones"] = _from_numpy(zones)
+    rest["zones"] = from_numpy(zones)
     node_objects, rest["autoscaler"] = _nodes_and_autoscaler(nodes, snapshot, autoscaler, pools, autoscaler_options, warnings)
     zoned = with_zones(node_objects, rest["zones"])
     if zones and zoned == node_objects:
         warnings.append(Problem("zones", "has no effect, because it applies to new nodes without a zone, and there is none"))
-    config = ClusterConfig(tuple(zoned), _from_numpy(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
+    config = ClusterConfig(tuple(zoned), from_numpy(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
     if snapshot is not None:
         from kubesim.snapshot.versions import unserved_kinds
 
@@ -320,11 +321,6 @@ def _check_names(names: Iterable[str]) -> None:
             longer = [option for option in current if option.startswith(f"{name}_")]
             close = longer or get_close_matches(name, current, 1) or current
             raise TypeError(f"{name} is not an option of Cluster; expected {', '.join(close)}")
-
-
-def _from_numpy(value: Any) -> Any:
-    """Convert a numpy scalar or array to built-in Python types. Return other values unchanged."""
-    return value.tolist() if hasattr(value, "dtype") else value
 
 
 def time_ns(field: str, value: str | datetime) -> int:

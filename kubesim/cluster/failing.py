@@ -7,6 +7,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
+from kubesim.api.plain import from_numpy
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.durations import Duration
 from kubesim.cluster.journal import Journal, recorded
@@ -162,6 +163,7 @@ class FaultMixin:
 
     def heal(self, fault: int | None = None) -> None:
         """End the fault with this number, or all faults that have begun."""
+        fault = from_numpy(fault)
         if fault is None:
             self.faults.end_all()
         elif type(fault) is int:

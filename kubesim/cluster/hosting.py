@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from kubesim._lazy import preload
+from kubesim.api.plain import from_numpy
 from kubesim.api.problems import Problem
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.objects import ObjectsMixin
@@ -204,6 +205,7 @@ class UserCodeMixin(ObjectsMixin):
         Returns:
             The rule. Its ``calls`` are the commands that it has answered.
         """
-        rule = ExecRule(command_prefix(command), responder(result), namespace, pod, container, reads_stdin, on_error=self.supervisor.fail)
+        prefix = command_prefix(from_numpy(command))
+        rule = ExecRule(prefix, responder(result), namespace, pod, container, reads_stdin, on_error=self.supervisor.fail)
         self.supervisor.plane.kubelets.exec_rules.append(rule)
         return rule

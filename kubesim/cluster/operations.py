@@ -7,12 +7,13 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
+from numbers import Integral
 from typing import Any, Self
 
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of
 from kubesim.api.node_labels import finalizer_removal_patch
-from kubesim.api.plain import copy
+from kubesim.api.plain import copy, from_numpy
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import SelectorSource, as_text
 from kubesim.apiserver.requests import patch
@@ -50,10 +51,12 @@ class OperationsMixin(ObjectsMixin):
         """
         apiserver = self.parts.apiserver
         added: dict[str, Object] = {}
+        if getattr(getattr(nodes, "dtype", None), "kind", None) in ("i", "u"):  # numpy's counts; its other arrays may be tables
+            nodes = from_numpy(nodes)
         entries = nodes if isinstance(nodes, Sequence) and not isinstance(nodes, str) else [nodes]
         for entry in entries:
             new_nodes = make_nodes(entry, lambda text: self.warnings.append(Problem("nodes", text)))
-            is_numbered = isinstance(entry, int) or (isinstance(entry, Mapping) and "count" in entry and "name" not in entry)
+            is_numbered = isinstance(entry, Integral) or (isinstance(entry, Mapping) and "count" in entry and "name" not in entry)
             if is_numbered and new_nodes:
                 stored_names = apiserver.indexes.of(apiserver.registry.by_name["nodes"], NumberedNames)
                 new_nodes = renumbered(new_nodes, stored_names, added)

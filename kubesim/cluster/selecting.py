@@ -64,7 +64,7 @@ def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: selectors
             hint = f", such as {(similar or known)[0]}" if known else ""
             raise ValueError(f"there is no node called {name!r}; expected one of the {len(known)} nodes of this cluster{hint}")
     if names:
-        return list(dict.fromkeys(names))
+        return list(dict.fromkeys(map(str, names)))
     try:
         matches = selectors.parse(selector).matches
     except ValueError as error:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kubesim.api import checker
 from kubesim.api.problems import Problem
-from kubesim.api.selectors import Selector, parse
+from kubesim.api.selectors import Selector, as_text, parse
 from kubesim.faults.effects import ActiveEffects, Undo
 from kubesim.faults.interceptor import Faults
 from kubesim.faults.node_states import NodeStates
@@ -228,10 +228,13 @@ def percent(value: Any, target: Target) -> int:
 
 
 def selector(value: Any, target: Target) -> Selector:
-    """Parse a label selector in kubectl's syntax."""
-    if not isinstance(value, str):
+    """Parse a label selector in kubectl's syntax, or a dict of labels."""
+    if not isinstance(value, str | Mapping):
         raise ValueError('expected a label selector such as "app=web"')
-    return parse(value)
+    try:
+        return parse(as_text(value))
+    except TypeError as error:
+        raise ValueError(str(error)) from None
 
 
 def component(value: Any, target: Target) -> str:

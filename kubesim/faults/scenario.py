@@ -22,6 +22,7 @@ from typing import Any
 
 from kubesim.api.checker import Checker, Record, choices, join, whole
 from kubesim.api.files import parse_documents, read_text
+from kubesim.api.plain import from_numpy
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.faults import api
 from kubesim.faults.contract import SEED_MAX, Fault, Kind, Target, duration, text
@@ -91,7 +92,8 @@ class _Reader(Checker):
 
     def _read_random(self, at: str, options: Mapping[str, Any]) -> None:
         """Expand a ``random`` entry into one API fault of each kind, all with the same options."""
-        fault_options = {"lag": api.RANDOM_LAG, **options}  # "lag": by how many revisions a stale read is behind
+        fault_options: dict[str, Any] = {"lag": api.RANDOM_LAG}  # by how many revisions a stale read is behind
+        fault_options |= {name: _without_numpy(each) for name, each in options.items()}
         rate = self.value(join(at, "rate"), fault_options.pop("rate", 0.1), api.PROBABILITY)
         for kind in self.value(join(at, "kinds"), fault_options.pop("kinds", api.RANDOM_KINDS), list) or ():
             if not self.problems:
@@ -99,6 +101,7 @@ class _Reader(Checker):
 
     def read_fault(self, at: str, value: Mapping[str, Any], seed: int) -> None:
         """Read one fault."""
+        value = {name: _without_numpy(each) for name, each in value.items()}
         kind_field = "kind" if "kind" in value and "fault" not in value else "fault"
         kind = self._kinds.get(str(value.get(kind_field)))
         if kind is None:
@@ -119,7 +122,7 @@ class _Reader(Checker):
         for field, message in kind.check(self._target, parameters):
             findings = self._warnings if is_rule else self.problems
             findings.append(self.problem(join(at, field), message))
-        name = entry["name"] if isinstance(entry.get("name"), str) else kind.name
+        name = str(entry["name"]) if isinstance(entry.get("name"), str) else kind.name
         self._faults.append(Fault(kind, parameters, entry.get("at", 0), entry.get("duration"), entry.get("seed", seed), name, is_rule))
 
     def _schema(self, key: str, kind: Kind) -> Record:
@@ -191,6 +194,13 @@ def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fa
         if _is_integer(fields.get(name)) and fields[name] >= MILLISECOND:
             target.warn(Problem(name, f'{fields[name]} means seconds here; write "{format_duration(fields[name])}" for nanoseconds'))
     return fault
+
+
+def _without_numpy(value: Any) -> Any:
+    """Convert numpy's numbers and arrays. Its strings work as they are, and stay, since their ``repr`` seeds the fault's draws."""
+    if type(value) is list:
+        return [_without_numpy(each) for each in value]
+    return value if isinstance(value, str) else from_numpy(value)
 
 
 def _is_integer(value: Any) -> bool:

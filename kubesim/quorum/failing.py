@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import Any, Protocol
 
 from kubesim._core.store.plain_calls import to_bytes
+from kubesim.api.plain import from_numpy
 from kubesim.faults.contract import Fault
 from kubesim.faults.injector import Injector
 from kubesim.faults.registry import all_kinds
@@ -212,6 +213,7 @@ class FaultMethods:
         """
         name, key_prefix = name_of(host), to_bytes(prefix, "prefix")
         verbs = self._aimed_verbs(kind, name, verb)
+        after = from_numpy(after)
         if type(after) is not int or after < 0:
             raise ValueError(f"after is {after!r}; expected a whole number of 0 or more")
         if not isinstance(duration, str | timedelta | None):
@@ -241,6 +243,7 @@ class FaultMethods:
     @exclusive
     def heal(self, fault: int | None = None) -> None:
         """End the fault with this number, or all faults that have begun. Without a number, aimed faults stop waiting too."""
+        fault = from_numpy(fault)
         if fault is not None and type(fault) is not int:
             raise TypeError(f"fault is {fault!r}; expected the number that a fault's method has returned")
         if fault is None and self._environment.traffic.listener is not None:

@@ -104,7 +104,7 @@ class MembershipMethods:
             raise ValueError(f"the quorum has {MEMBERS_MAX} members, which is the limit")
         self._send_to_leader(MemberAdd(name + ADDRESS_SUFFIX, learner))
         self._start_added_members()
-        return name
+        return str(name)
 
     @exclusive
     def _start_added_members(self) -> None:

@@ -330,7 +330,7 @@ class SchedulingEngine(EngineState):
         """
         info = self.parse(pod)
         if node_name:
-            self.existing_row(node_name)  # raises KeyError for an unknown node
+            node_name = self.node_name_at(self.existing_row(node_name))  # a plain str; raises KeyError for an unknown node
         if self.open_trials or info.facts.group or self._may_raise:
             return self._all_or_nothing([info], lambda: [self._schedule(info, node_name)])[0]
         try:

@@ -80,7 +80,7 @@ class Supervisor(Simulation):
             return numbered_name(default, taken)
         if wanted in taken or not wanted or "+" in wanted or "," in wanted:
             raise ValueError(f"name is {wanted!r}; expected a name without + and , that no other component has")
-        return wanted
+        return str(wanted)  # the digest takes no subclass, such as numpy's
 
     def add(self, controller: Program) -> None:
         """Start a controller."""

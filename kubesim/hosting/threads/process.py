@@ -265,7 +265,7 @@ class Processes(Simulation):
         """Return a name for a new process. Raises ValueError if a live one has the name ``wanted``."""
         if wanted in self._by_name and self._by_name[wanted].is_alive:
             raise ValueError(f"name is {wanted!r}; expected a name that no live process has")
-        return numbered_name(default, self._by_name) if wanted is None else wanted
+        return numbered_name(default, self._by_name) if wanted is None else str(wanted)
 
     def add(self, program: Program) -> None:
         """Start a program, and end it at ``close``."""
