@@ -1,6 +1,6 @@
 """``ClusterConfig``, and ``configure``, which builds it from user options for ``Cluster``, the studies, the servers and the CLI."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
@@ -225,7 +225,7 @@ def configure(
         ValueError: A value is invalid; the message names the option. For a file it is a ManifestError.
         TypeError: An option is unknown.
     """
-    _check_names(rest)
+    check_names(rest)
     warnings: list[Problem] = []
     # An integer is read as nanoseconds. Warn only if it is so small that the user probably meant another unit.
     if isinstance(watch_latency, int) and 0 < watch_latency < MICROSECOND:
@@ -314,13 +314,21 @@ def given_options(arguments: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in given.items() if type(value) is not type(OPTIONS[name]) or value != OPTIONS[name]}
 
 
-def _check_names(names: Iterable[str]) -> None:
+def check_names(names: Iterable[str], caller: str = "", own: Collection[str] = ()) -> None:
+    """Raise TypeError for a name that is no option of ``Cluster``, and none of the ``own`` arguments of a ``caller`` that builds one."""
     for name in names:
-        if name not in OPTIONS:
-            current = sorted(OPTIONS.keys() - {"scheduler_door"})  # that is a former name
-            longer = [option for option in current if option.startswith(f"{name}_")]
-            close = longer or get_close_matches(name, current, 1) or current
-            raise TypeError(f"{name} is not an option of Cluster; expected {', '.join(close)}")
+        if name in OPTIONS or name in own:
+            continue
+        current = sorted(OPTIONS.keys() - {"scheduler_door"})  # that is a former name
+        message = f"{name} is not an option of Cluster; expected {', '.join(_similar_names(name, current) or current)}"
+        if caller:
+            similar = _similar_names(name, sorted({*current, *own}))
+            message += f", or an argument of {caller}" + (f"; did you mean `{similar[0]}`?" if similar else "")
+        raise TypeError(message)
+
+
+def _similar_names(name: str, known: list[str]) -> list[str]:
+    return [each for each in known if each.startswith(f"{name}_")] or get_close_matches(name, known, 1)
 
 
 def time_ns(field: str, value: str | datetime) -> int:

@@ -9,7 +9,7 @@ messages call a "dump"). A trace runs either in *direct mode* (only the schedule
 cluster). Other inputs need cluster mode.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from kubesim.api.meta import name_of
-from kubesim.cluster.config import DEFAULT_NODES, SEED_MAX, ClusterConfig, Duration, configure, duration_ns
+from kubesim.cluster.config import DEFAULT_NODES, SEED_MAX, ClusterConfig, Duration, check_names, configure, duration_ns
 from kubesim.cluster.durations import unit_warning
 from kubesim.kernel.time import DURATION_NS_MAX
 from kubesim.kubelet.config import KubeletConfig
@@ -301,6 +301,14 @@ class Workload(ClusterContents):
 @long_creation
 def _new_player_and_engine(*arguments: Any) -> DirectPlayer:
     return DirectPlayer(*arguments)
+
+
+def check_option_names(options: Mapping[str, Any], caller: str, own: Collection[str]) -> None:
+    """Raise ValueError for an option that neither ``Cluster`` has, nor ``caller`` among its ``own`` arguments."""
+    try:
+        check_names(options, caller, own)
+    except TypeError as error:
+        raise ValueError(f"expected arguments of Cluster: {error}") from error
 
 
 def plain_number(value: Any) -> Any:

@@ -15,15 +15,17 @@ from kubesim.report.progress import Report
 from kubesim.studies.compare.replicates import Draws
 from kubesim.studies.compare.variants import Expanded, Options, Setting, is_same_value
 from kubesim.studies.prepared_run import Run
+from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.run import replay
 from kubesim.studies.sampling_note import ADAPTIVE
-from kubesim.studies.workload import Workload, read_workload
+from kubesim.studies.workload import Workload, check_option_names, read_workload
 from kubesim.types import Object
 from kubesim.workload.traces.reading import read_trace
 
 # The options that affect how the workload is read are the parameters of the functions that read it.
 _TRACE_OPTIONS = signature(read_trace).parameters.keys() & signature(replay).parameters.keys()
 WORKLOAD_OPTIONS = (signature(read_workload).parameters.keys() | _TRACE_OPTIONS) - {"nodes", "status"}
+VARIANT_OPTIONS = {*WORKLOAD_OPTIONS, *dispatch.OPTIONS}  # beside those of ``Cluster``
 
 
 class Variant(NamedTuple):
@@ -81,6 +83,7 @@ def _configure(options: Options, reader: "_WorkloadReader") -> tuple[Workload, C
     """Return the workload that a variant's options describe, and the configuration that the rest of them give."""
     if "seed" in options:
         raise ValueError("expected a dict of arguments of Cluster, without a seed")
+    check_option_names(options, "a variant", VARIANT_OPTIONS)
     workload = reader.read(options)
     return workload, workload.configure({name: value for name, value in options.items() if name not in WORKLOAD_OPTIONS})
 

@@ -8,6 +8,7 @@ from __future__ import annotations  # help() then shows the names of the types, 
 
 from collections.abc import Mapping, Sequence
 from functools import partial
+from inspect import signature
 from pathlib import Path
 from typing import Any, Unpack
 
@@ -28,7 +29,7 @@ from kubesim.studies.compare.details import details_of
 from kubesim.studies.compare.exposure import Exposure
 from kubesim.studies.compare.figures import distributions_of
 from kubesim.studies.compare.inputs import run_input
-from kubesim.studies.compare.preparation import WORKLOAD_OPTIONS, Variant, prepare
+from kubesim.studies.compare.preparation import VARIANT_OPTIONS, WORKLOAD_OPTIONS, Variant, prepare
 from kubesim.studies.compare.rare_failures import expected_failures
 from kubesim.studies.compare.replicates import Draws
 from kubesim.studies.compare.totals import Totals
@@ -41,6 +42,7 @@ from kubesim.studies.sweep.cheap_runs import deadline_check
 from kubesim.studies.sweep.executors import ExecutorSpec, given_workers
 from kubesim.studies.sweep.grid import Seeds, seed_list
 from kubesim.studies.sweep.run import OnProgress, run_sweep
+from kubesim.studies.workload import check_option_names
 from kubesim.workload.traces.options import Pairs
 
 OWNERS_MAX = 200  # of the users or teams that own a trace's jobs, only those with the most jobs are compared
@@ -130,6 +132,7 @@ def compare(
     """
     # The options for all variants: those arguments of this function that describe the workload, and the other keyword arguments.
     shared = {name: value for name, value in locals().items() if name in WORKLOAD_OPTIONS} | options
+    check_option_names(options, "compare", VARIANT_OPTIONS | signature(compare).parameters.keys() - {"options"})
     expanded = expand_with_control(variants, vary, UNCHANGED) if changes else expand(variants, vary)
     folders.check_format(table_format)
     seeds = seed_list(seeds)

@@ -24,7 +24,7 @@ from kubesim.studies.replay.options import Overcommit, WorkloadOptions
 from kubesim.studies.replay.restart_cost import RestartCost
 from kubesim.studies.replay.reuse import Setup, keep_setup, take_setup
 from kubesim.studies.replay.speeds import Speed
-from kubesim.studies.workload import plain_number, plain_numbers, read_workload
+from kubesim.studies.workload import check_option_names, plain_number, plain_numbers, read_workload
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
 from kubesim.workload.traces.reading import Trace
@@ -114,6 +114,8 @@ def replay(
         120
     """
     arguments = locals()  # the arguments by name, to sort them into those of the workload and those of the replay
+    if options:
+        check_option_names(options, "replay", _DEFAULTS)
     workload_options = _given(arguments, WorkloadOptions.__annotations__)
     replay_options = _given(arguments, dispatch.OPTIONS)
     cluster_options = plain_numbers({"nodes": nodes, "overcommit": overcommit, **options})
@@ -131,7 +133,7 @@ def replay(
     return _play(setup.start(workload, seed, config=config), setup, progress).build()
 
 
-_DEFAULTS = {name: parameter.default for name, parameter in signature(replay).parameters.items()}
+_DEFAULTS = {name: parameter.default for name, parameter in signature(replay).parameters.items() if name != "options"}
 
 
 def _given(arguments: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:

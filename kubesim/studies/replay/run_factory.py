@@ -10,9 +10,10 @@ import numpy as np
 from kubesim.api.files import load_documents
 from kubesim.api.problems import Problem
 from kubesim.cluster.config import ClusterConfig
+from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.modes import ConfigChecks
 from kubesim.studies.replay.reuse import Setup
-from kubesim.studies.workload import Workload, read_workload
+from kubesim.studies.workload import Workload, check_option_names, read_workload
 from kubesim.workload.node_sources import GeneratedNodes, make_nodes
 from kubesim.workload.pools import describes_pools
 from kubesim.workload.traces.csv_rows import Source
@@ -29,6 +30,7 @@ class RunFactory:
     """Keeps its own copy of the options, since a later trace may need another configuration. Several replays can share one factory."""
 
     def __init__(self, options: Mapping[str, Any]) -> None:
+        check_option_names(options, "a stepped replay", (*WORKLOAD_OPTIONS, *TRACE_OPTIONS, *dispatch.OPTIONS))
         settings = dict(options)
         given = {name: settings.pop(name) for name in WORKLOAD_OPTIONS if name in settings}
         self._workload_options = _copied(given)

@@ -5,9 +5,10 @@ It tries each single fault and then combinations of faults, and reduces a failin
 
 from collections.abc import Callable, Iterable
 from functools import partial
+from inspect import signature
 from typing import Unpack
 
-from kubesim.cluster.config import Nodes, configure
+from kubesim.cluster.config import Nodes, check_names, configure
 from kubesim.cluster.options import ClusterSettings
 from kubesim.drive.deadline import deadline_after
 from kubesim.forking.child_process import CAN_FORK
@@ -98,6 +99,7 @@ def explore(
     check_numbers(max_writes=max_writes)
     deadline = deadline_after("time_limit", time_limit)
     replayed = None if replay is None else decode(replay)
+    check_names(options, "explore", signature(explore).parameters.keys() - {"options"})
     config = configure(nodes, seed if replayed is None else replayed.seed, **options)
     if config.is_spread:  # a highly available control plane on several hosts
         raise ValueError("explore needs a control plane in one process; use ClusterMachine for faults of hosts and quorum")
