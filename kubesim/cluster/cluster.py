@@ -84,7 +84,7 @@ RESTORE_NS_MAX = 100 * MILLISECOND  # time for the components to read a dump; no
 NODE_RETRIES_MAX = 5  # retries of a refused write of a Node that run_until_converged waits for
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
 REJECTIONS_MAX_FOR_CONDITION = 30_000  # the limit in run_until, whose condition may become true despite such a rejection loop
-Predicate = Callable[["Cluster"], bool]
+Predicate = Callable[["Cluster"], object]
 OnProgress = Callable[[], object] | bool | None
 
 

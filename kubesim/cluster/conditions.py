@@ -177,7 +177,7 @@ def _counts_deleted_pods(cluster: Any, obj: Object) -> bool:
     return sum(is_true(pod, "Ready") and not is_terminating(pod) for pod in pods) < wanted
 
 
-def checked_predicate(condition: Callable[[Any], bool]) -> Callable[[Any], bool]:
+def checked_predicate(condition: Callable[[Any], Any]) -> Callable[[Any], bool]:
     """Reject a condition that is not an ordinary function, such as an ``async`` one, and wrap it to check its result too."""
     check_sync_function("the condition", condition)
     return lambda cluster: check_sync_result("the condition", condition(cluster))

@@ -3,9 +3,10 @@
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, SupportsIndex, overload
 
 import numpy as np
+from numpy.typing import NDArray
 
 from kubesim.extras import require
 from kubesim.output import replacing
@@ -84,9 +85,9 @@ class Table:
         column = self._known[name]
         return column() if callable(column) else column
 
-    def array(self, name: str) -> Any:
+    def array(self, name: str) -> NDArray[Any]:
         """Return a column as a read-only numpy array: numbers with NaN for a missing one, or objects with None."""
-        view = as_array(self.stored(name)).view()
+        view: NDArray[Any] = as_array(self.stored(name)).view()
         view.flags.writeable = False
         return view
 
@@ -108,7 +109,16 @@ class Table:
         columns = self.columns
         return (dict(zip(columns, row)) for row in zip(*columns.values()))
 
-    def __getitem__(self, key: str | int | slice) -> Any:
+    @overload
+    def __getitem__(self, key: str) -> list[Any]: ...
+
+    @overload
+    def __getitem__(self, key: SupportsIndex) -> dict[str, Any]: ...
+
+    @overload
+    def __getitem__(self, key: slice) -> dict[str, list[Any]]: ...
+
+    def __getitem__(self, key: str | SupportsIndex | slice) -> Any:
         """Return a column as a list (for a name), one row as a dict (for an index), or a dict of lists (for a slice of rows)."""
         if isinstance(key, str):
             self._known[key] = column = as_list(self.stored(key))

@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path
 from time import monotonic, sleep
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 from urllib.parse import urlsplit
 
 from kubesim.cluster.cluster import Cluster, NotConverged
@@ -387,7 +387,13 @@ class Embedded:
             shutil.rmtree(self.home, ignore_errors=True)
 
 
-class ClusterInThread:
+if TYPE_CHECKING:  # so that editors know the proxy's methods
+    _ClusterMethods = Cluster
+else:
+    _ClusterMethods = object
+
+
+class ClusterInThread(_ClusterMethods):
     """A proxy with all methods and properties of ``Cluster``, which it calls in the server's thread.
 
     ``run_for`` is the same as ``advance``. ``run_until`` and ``run_until_converged`` do not wait for clients; ``Embedded.wait_for`` does.
@@ -405,14 +411,14 @@ class ClusterInThread:
         served.wait(served._process.driver.advance(duration_ns("duration", duration)))
         return self
 
-    run_for = advance
+    run_for = advance  # type: ignore[assignment]  # it shows no progress
 
     def __getattr__(self, name: str) -> Any:
         served = self._served
         value = served.call(getattr, served._cluster, name)
-        return partial(self._call, value) if callable(value) else value
+        return partial(self._call_in_thread, value) if callable(value) else value
 
-    def _call(self, method: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    def _call_in_thread(self, method: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
         result = self._served.call(method, *arguments, **options)
         return self if isinstance(result, Cluster) else result
 

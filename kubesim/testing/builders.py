@@ -14,8 +14,8 @@ def deployment(
     *,
     image: str = IMAGE,
     namespace: str = "default",
-    cpu: str = "100m",
-    memory: str = "64Mi",
+    cpu: str | float = "100m",
+    memory: str | float = "64Mi",
     strategy: Object | None = None,
     pod: Object | None = None,
     **spec: Any,
@@ -43,8 +43,8 @@ def pod(
     *,
     image: str = IMAGE,
     namespace: str = "default",
-    cpu: str = "100m",
-    memory: str = "64Mi",
+    cpu: str | float = "100m",
+    memory: str | float = "64Mi",
     labels: Object | None = None,
     **spec: Any,
 ) -> Object:
@@ -80,7 +80,7 @@ def config_map(name: str = "settings", *, namespace: str = "default", **data: st
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": namespace}, "data": data}
 
 
-def node(name: str = "node-1", *, labels: Object | None = None, taints: list[Object] | None = None, **capacity: str) -> Object:
+def node(name: str = "node-1", *, labels: Object | None = None, taints: list[Object] | None = None, **capacity: str | float) -> Object:
     """A Node; each amount in ``capacity`` replaces its default: 8 CPUs, 32 GiB, 100 GiB of ephemeral storage and 110 Pods.
 
     Applied over an existing Node, it changes only the amounts that you give.
@@ -94,6 +94,6 @@ def node(name: str = "node-1", *, labels: Object | None = None, taints: list[Obj
     return result
 
 
-def _pod_spec(image: str, cpu: str, memory: str, extra: Object | None) -> Object:
+def _pod_spec(image: str, cpu: str | float, memory: str | float, extra: Object | None) -> Object:
     requests = {"cpu": cpu, "memory": memory}
     return {"containers": [{"name": "main", "image": image, "resources": {"requests": requests}}], **(extra or {})}

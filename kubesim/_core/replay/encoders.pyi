@@ -1,5 +1,5 @@
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, SupportsFloat
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,7 +12,7 @@ class EncodedEpisode(Episode):
     def __init__(
         self,
         replay: object,
-        reward: Callable[[Any, float], float] | None,
+        reward: Callable[[Any, float], SupportsFloat] | None,
         action_count: int,
         resources: Sequence[tuple[int, int, float]],
         requests: NDArray[np.int64],

@@ -121,7 +121,7 @@ class ScalarPlugin(Plugin):
         """Return None if the Pod fits, else the reason. A string counts as a rejection that preemption may resolve."""
         raise NotImplementedError(f"{self.name}: filter_node")
 
-    def score_node(self, pod: Object, node: NodeView) -> int:
+    def score_node(self, pod: Object, node: NodeView) -> float:
         """Return a score from 0 to 100, or any non-negative integer if ``normalization`` is ``BY_MAX`` or ``REVERSED``."""
         raise NotImplementedError(f"{self.name}: score_node")
 

@@ -9,7 +9,7 @@ Array shapes use N for the nodes, P for the Pods of the trace, Q for the waiting
 import operator
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, Final, cast
+from typing import Any, Final, SupportsIndex, cast
 
 from kubesim._core.replay.choices import NO_DECISION, NodeChoices, checked_row, feasible_index
 from kubesim.api.gpus import share_of
@@ -114,7 +114,7 @@ class Decision:
         return self._player.amounts.requests_P(resource)
 
 
-Policy = Callable[[Decision], int | None]
+Policy = Callable[[Decision], SupportsIndex | None]
 
 
 class JobDecision:

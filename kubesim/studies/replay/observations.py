@@ -8,7 +8,7 @@ Array suffixes give the dimensions: N nodes, R resources that are shown, K slots
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import Any
+from typing import Any, SupportsFloat
 
 import numpy as np
 
@@ -25,7 +25,7 @@ from kubesim.studies.replay.stepping import SteppedReplay
 from kubesim.workload.traces.trace import Trace
 
 Observation = dict[str, Any]
-Reward = Callable[[SteppedReplay, float], float]
+Reward = Callable[[SteppedReplay, float], SupportsFloat]
 Bounds = dict[str, tuple[float, tuple[int, ...]]]  # the name of an observation's array -> (its largest value, its shape)
 QUEUED_MAX = 1e8
 GPU_NAMES = (GPU, SHARE_RESOURCE)
