@@ -166,11 +166,15 @@ class Streams:
             self.member.start_timer(self._progress_timer, self.member.settings.progress_ns, self._send_progress)
 
     def _send_progress(self) -> None:
-        """Send a progress notification on each idle stream. Its ``message_count`` also lets the client notice a lost message."""
+        """Send a progress notification on each idle stream. Its ``message_count`` also lets the client notice a lost message.
+
+        A client takes silence for a dead member, so a watcher that is behind only by changes of other keys is notified too. Its revision
+        does not advance: etcd's Go client resumes after its last event, and meets ``Compacted`` if that is too old.
+        """
         self._schedule_progress()
         for stream in list(self._streams.values()):
             watcher = stream.watcher
-            if stream.is_idle and watcher is not None and not watcher.is_behind and watcher.revision >= stream.next_revision - 1:
+            if stream.is_idle and watcher is not None and watcher.is_synced and watcher.revision >= stream.next_revision - 1:
                 self._reply(stream, "watched", [], watcher.revision)
             stream.is_idle = True
 

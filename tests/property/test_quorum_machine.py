@@ -5,6 +5,7 @@
 - A member votes once in a term, also across a restart.
 - All members reach the same state.
 - A watch gets each change once and in order, so a watcher's copy converges.
+- Without a fault, no watch ends or resumes, also across compactions and long quiet stretches.
 - A lease lasts its TTL, and its keys go in one revision.
 - A removed member stops.
 
@@ -14,17 +15,22 @@ draws the faults, heals them at the end, and has ``Quorum.check`` verify every c
 
 from contextlib import suppress
 from itertools import cycle
+from random import Random
 
 from hypothesis import event, given, note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, rule
 
+from kubesim import Quorum
 from kubesim.etcd import Compacted, LeaseNotFound, Unavailable
 from kubesim.quorum import aimed_faults
 from kubesim.testing import QuorumMachine, strategies
 from kubesim.testing.generate.quorum_faults import KINDS
+from tests.property.etcd.healthy_watches import HealthyWatches
 from tests.property.etcd.quorum_clients import keep_writing, mirror_keys
+from tests.property.etcd.steps import swarm
 from tests.property.quorum_scenes import SCENES, read_while_links_stall
+from tests.property.seeded import for_seeds
 
 EXAMPLES = settings().max_examples // 8  # ``make soak`` has ten times as many
 
@@ -118,3 +124,16 @@ def test_the_same_holds_after_one_fault_of_every_kind(kinds, aimed_kinds, data):
                 fault = quorum.aim(kind, machine.watcher, "watch", duration="3s")
             quorum.run_until(lambda _, fault=fault: fault.has_hit, "5m")
         machine.teardown()  # heals, and runs all checks
+
+
+@for_seeds(12)
+def test_without_a_fault_no_watch_ends_or_resumes(seed):
+    """``Quorum.check`` cannot tell, since it accepts a watch that has resumed, and has then met a compaction."""
+    rng = Random(seed)
+    quorum = Quorum(members=rng.choice((1, 3, 5)), seed=seed, snapshot_count=rng.choice((8, 10_000)), shuffle_ties=rng.random() < 0.5)
+    watches = HealthyWatches(quorum, rng)
+    for step in swarm(rng, {"watch": 3, "write": 4, "compact": 2, "stay_quiet": 2}, 25):
+        getattr(watches, step)()
+        watches.check_streams()
+    watches.check_events()
+    quorum.check()

@@ -1,7 +1,7 @@
 """The watch streams of a simulated member, read without a client, whose retries would hide a wrong message.
 
 - A stream's messages are numbered without a gap. They have each change once and in order, also across a snapshot.
-- An idle stream gets progress notifications, which never go back.
+- An idle stream gets progress notifications, which never go back, also while other keys change.
 - A stream ends after three election timeouts without a leader, and no sooner. A killed member resets its streams.
 - Nothing follows the end of a stream.
 """
@@ -64,7 +64,7 @@ class Streaming(World):
             self.revision = self.ask("put", key, self.revision, client=self.service(self.leader))
 
     def idle(self):
-        self.revision = self.ask("put", b"a", self.revision)
+        self.revision = self.ask("put", self.rng.choice((b"a", b"c")), self.revision)
         self.run(0.01)
         before = dict(self.message_counts)
         self.run(0.5)
