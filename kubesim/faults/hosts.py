@@ -210,6 +210,10 @@ class Hosts(Mapping[str, Host]):
             raise KeyError(self._unknown_host_message(name))
         return self._hosts[name]
 
+    def __contains__(self, name: object) -> bool:
+        # The inherited method would call ``__getitem__``, whose error message lists all hosts.
+        return name in self._hosts
+
     def __iter__(self) -> Iterator[str]:
         return iter(self._hosts)
 
