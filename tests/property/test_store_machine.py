@@ -3,10 +3,12 @@
 - Each write, or each transaction that writes, adds one revision. A conditional write happens only at the key's mod revision.
 - A read at any revision gives the keys of that time, in order, with their versions and leases. Its count ignores its limit.
 - The log has every committed change, with the record that it replaced. A limit never splits a revision.
+- Following the records of a range's keys gives the same changes as the log. It gives up only beyond its number of steps.
 - A compaction, whole or in slices, refuses older revisions, changes no other answer, and frees the older values.
 - A listener is called once when a revision is committed, and not after it is closed.
 - A store that is loaded from a dump, or that replicates the log, equals the original.
 - The store keeps its own invariants (``RevisionStore.check``).
+- The histories reach each path of a range (``RevisionStore.read_counts``).
 
 The folder ``etcd/`` has the properties of the key index, transactions, leases and watches.
 """
@@ -22,8 +24,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kubesim._core.store.records import LazyValue
 from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
-from tests.etcd.plain_store import PlainStore, plain
-from tests.property.etcd.store_inputs import AGES, KEYS, LEASES, OFFSETS, RANGE_ENDS, long_history
+from tests.etcd.plain_store import PlainStore, covers, plain
+from tests.property.etcd.store_inputs import AGES, KEYS, LEASES, OFFSETS, RANGE_ENDS, long_history, queue_history
 from tests.property.seeded import check_steps, for_seeds
 
 
@@ -45,6 +47,7 @@ class StoreMachine(RuleBasedStateMachine):
         self.listener = self.store.on_change(self.count_notification)
         self.notification_count = 0
         self.armed_at_revision = 1
+        self.reached = set()  # the paths of ``changes_by_key``
 
     @invariant()
     def store_equals_model(self):
@@ -166,6 +169,25 @@ class StoreMachine(RuleBasedStateMachine):
         last_revision = expected[limit - 1].revision if is_limited else self.model.revision
         assert self.store.changes(after, limit) == [change for change in changes if change.revision <= last_revision]
 
+    @rule(key=KEYS, range_end=RANGE_ENDS, age=AGES, steps_max=st.sampled_from([1, 5, 10_000]), near_compaction=st.booleans())
+    def changes_by_key(self, key, range_end, age, steps_max, near_compaction):
+        range_end = range_end or key + b"\0"
+        after = self.model.compact_revision + age - 1 if near_compaction else self.model.revision - age
+        try:
+            expected = [change for change in self.model.changes(after) if covers(key, range_end, change.key)]
+        except Compacted as error:
+            assert_same_error(error, self.store.changes_by_key, key, range_end, after, steps_max)
+            return
+        changes = self.store.changes_by_key(key, range_end, after, steps_max)
+        if changes is None:
+            key_count = sum(covers(key, range_end, each) for each in self.model.newest)
+            assert key_count + len(expected) + len(self.model.open or []) > steps_max
+            self.reached.add("gives up")
+        else:
+            assert plain_list(changes) == expected
+            if expected:
+                self.reached.add("at the compaction" if expected[0].revision == self.model.compact_revision else "follows keys")
+
     @rule()
     def listen(self):
         """Act as a watcher: it is notified once of any number of revisions, reads them, and arms its listener again."""
@@ -264,14 +286,25 @@ TestStore.settings = settings(max_examples=settings().max_examples // 4, statefu
 @for_seeds(80)
 def test_the_same_holds_in_long_histories_of_few_keys(seed):
     """A seed draws ten times as many steps as hypothesis does in the same time."""
+    check_steps(run_calls, long_history(StoreMachine, seed))
 
-    def run(calls):
-        machine = StoreMachine()
-        for call in calls:
-            getattr(machine, call.rule)(**call.arguments)
-            machine.store_equals_model()
 
-    check_steps(run, long_history(StoreMachine, seed))
+@for_seeds(3)
+def test_the_same_holds_among_leaves_of_deleted_keys(seed):
+    """Each such history reaches every path of a range and of ``changes_by_key``."""
+    machines = []
+    check_steps(lambda calls: machines.append(run_calls(calls)), queue_history(seed))
+    [machine] = machines
+    assert [path for path, count in machine.store.read_counts.items() if not count] == []
+    assert machine.reached == {"follows keys", "gives up", "at the compaction"}
+
+
+def run_calls(calls):
+    machine = StoreMachine()
+    for call in calls:
+        getattr(machine, call.rule)(**call.arguments)
+        machine.store_equals_model()
+    return machine
 
 
 @for_seeds(15)

@@ -6,7 +6,9 @@ in the tree.
 """
 
 from cpython.ref cimport PyObject
-from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+
+from kubesim._core.store.running_sums cimport RunningSums
 
 cdef enum:
     LEAF_MAX = 256  # a multiple of 32, the largest group of a search in a leaf; shrinks to 32
@@ -51,6 +53,9 @@ cdef class KeyIndex:
     cdef uint64_t* first_fragment   # leaf -> the fragment of its first key
     cdef Py_ssize_t prefix_size     # length of the prefix that all first keys share
     cdef int32_t* leaf_live_count   # leaf -> the number of its live keys
+    cdef RunningSums live_sums      # of leaf_live_count
+    cdef int64_t* leaf_last_delete  # leaf -> a revision after which none of its keys was deleted
+    cdef int64_t last_delete        # the same for all keys
     cdef Py_ssize_t leaf_count
     cdef Py_ssize_t leaf_capacity   # the allocated length of the arrays by leaf
     cdef Py_ssize_t leaf_hint       # the result of an earlier leaf_of, which is tried first
@@ -58,11 +63,13 @@ cdef class KeyIndex:
     cdef Entry* find(self, object key) noexcept
     cdef Py_ssize_t add(self, object key, object newest, bint is_unsorted) except -1
     cdef int sort_range(self, bytes start, bytes stop) except -1
-    cdef void set_live(self, Py_ssize_t slot, bint live) noexcept
+    cdef void set_live(self, Py_ssize_t slot, bint live, int64_t revision) noexcept
     cdef int remove(self, Py_ssize_t slot) except -1
     cdef Cursor seek(self, const char* key_data, Py_ssize_t size) noexcept
     cdef Cursor end(self) noexcept
+    cdef Cursor following(self, Cursor cursor) noexcept
     cdef Py_ssize_t live_between(self, Cursor start, Cursor stop) noexcept
+    cdef Py_ssize_t next_live_leaf(self, Py_ssize_t start, Py_ssize_t stop) noexcept
     cdef Py_ssize_t key_count(self) noexcept
 
     cdef void unsorted_insert(self, Py_ssize_t slot) noexcept

@@ -11,16 +11,18 @@ are read only if their fragments are equal.
 Most keys of a cluster are Events that expire without ever being listed. So a key can be added *unsorted*: it goes into the hash table, and
 enters the tree only when a range that may contain it is read.
 
-A deleted key stays in the index, marked as not *live*, for reads at old revisions; compaction removes it. No result depends on hash values.
+A deleted key stays in the index, marked as not *live*, for reads at old revisions; compaction removes it. So that a range need not visit
+such keys, each leaf has the number of its live keys, and the revision of its last delete. No result depends on hash values.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Malloc, PyMem_Realloc
 from cpython.ref cimport Py_DECREF, Py_INCREF, PyObject
-from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove, memset
 from posix.mman cimport MAP_ANON, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
 
 from kubesim._core.memory.arenas cimport prefer_large_pages
+from kubesim._core.store.running_sums cimport add_to_sums, invalidate_sums, next_nonzero, sum_before
 
 
 cdef extern from "Python.h":
@@ -157,6 +159,12 @@ cdef void free_table(Entry* table, Py_ssize_t size) noexcept:
         munmap(table, size * sizeof(Entry))
 
 
+cdef inline void add_live(KeyIndex index, Py_ssize_t leaf_index, int32_t change) noexcept:
+    """Change the number of live keys of a leaf."""
+    index.leaf_live_count[leaf_index] += change
+    add_to_sums(&index.live_sums, leaf_index, change)
+
+
 cdef class KeyIndex:
     """Maps keys to slots, by hash and in order. Not thread-safe. The caller ensures that keys are non-empty ``bytes``."""
 
@@ -169,6 +177,8 @@ cdef class KeyIndex:
         self.first_key = NULL
         self.first_fragment = NULL
         self.leaf_live_count = NULL
+        self.live_sums.nodes = NULL
+        self.leaf_last_delete = NULL
         self.slot_count = self.slot_capacity = self.free_count = 0
         self.leaf_count = self.leaf_capacity = self.leaf_hint = self.prefix_size = 0
         self.table_size = 0
@@ -190,6 +200,8 @@ cdef class KeyIndex:
         PyMem_Free(self.first_key)
         PyMem_Free(self.first_fragment)
         PyMem_Free(self.leaf_live_count)
+        PyMem_Free(self.live_sums.nodes)
+        PyMem_Free(self.leaf_last_delete)
 
     # -- by hash: open addressing, linear probes, at most 2/3 full
 
@@ -245,11 +257,17 @@ cdef class KeyIndex:
             self.tree_insert(slot)
         return slot
 
-    cdef void set_live(self, Py_ssize_t slot, bint live) noexcept:
-        """Set whether the key exists at the newest revision. O(log n)."""
+    cdef void set_live(self, Py_ssize_t slot, bint live, int64_t revision) noexcept:
+        """Set whether the key exists from ``revision`` on. Deletes must come in the order of their revisions. O(log n)."""
         cdef PyObject* key = self.keys[slot]
+        cdef Py_ssize_t leaf_index
+        if not live:
+            self.last_delete = revision
         if not self.unsorted_at[slot]:  # the key is in the tree
-            self.leaf_live_count[self.leaf_of(bytes_data(key), bytes_size(key))] += <int32_t> live - self.live[slot]
+            leaf_index = self.leaf_of(bytes_data(key), bytes_size(key))
+            add_live(self, leaf_index, <int32_t> live - self.live[slot])
+            if not live:
+                self.leaf_last_delete[leaf_index] = revision
         self.live_count += <int32_t> live - self.live[slot]
         self.live[slot] = live
 
@@ -361,6 +379,12 @@ cdef class KeyIndex:
         cursor.position = 0
         return cursor
 
+    cdef Cursor following(self, Cursor cursor) noexcept:
+        """The position after that of a key."""
+        if cursor.position + 1 < self.leaves[cursor.leaf].count:
+            return Cursor(leaf=cursor.leaf, position=cursor.position + 1)
+        return Cursor(leaf=cursor.leaf + 1, position=0)
+
     cdef Cursor seek(self, const char* key_data, Py_ssize_t size) noexcept:
         """Return the position of the first key that is not below the given one. O(log n)."""
         cdef Cursor cursor
@@ -374,19 +398,23 @@ cdef class KeyIndex:
         return cursor
 
     cdef Py_ssize_t live_between(self, Cursor start, Cursor stop) noexcept:
-        """Count the live keys in [start, stop). Sums the counts of the leaves, and walks at most two."""
-        cdef Py_ssize_t total = 0, i
+        """Count the live keys in [start, stop). O(log n), and a walk through at most two leaves."""
+        cdef Py_ssize_t total
         if start.leaf > stop.leaf or (start.leaf == stop.leaf and start.position >= stop.position):
             return 0
         if start.leaf == stop.leaf:
             return self.count_live(self.leaves[start.leaf], start.position, stop.position)
-        for i in range(start.leaf, stop.leaf):
-            total += self.leaf_live_count[i]
+        total = sum_before(&self.live_sums, self.leaf_live_count, stop.leaf)
+        total -= sum_before(&self.live_sums, self.leaf_live_count, start.leaf)
         if start.position:
             total -= self.count_live(self.leaves[start.leaf], 0, start.position)
         if stop.position:
             total += self.count_live(self.leaves[stop.leaf], 0, stop.position)
         return total
+
+    cdef Py_ssize_t next_live_leaf(self, Py_ssize_t start, Py_ssize_t stop) noexcept:
+        """Return the first of the leaves [start, stop) that has a live key, or else ``stop``. O(log n)."""
+        return next_nonzero(&self.live_sums, self.leaf_live_count, start, stop)
 
     cdef int32_t count_live(self, Leaf* leaf, Py_ssize_t start, Py_ssize_t stop) noexcept:
         cdef int32_t total = 0
@@ -489,7 +517,10 @@ cdef class KeyIndex:
         leaf.slot[position] = <uint32_t> slot
         leaf.count += 1
         self.unsorted_at[slot] = 0
-        self.leaf_live_count[leaf_index] += self.live[slot]
+        if self.live[slot]:
+            add_live(self, leaf_index, 1)
+        else:  # it was deleted while it was unsorted
+            self.leaf_last_delete[leaf_index] = self.last_delete
         if leaf.count > 1 and shares_prefix(key, self.key_with_prefix(leaf_index), leaf.prefix_size):
             leaf.fragment[position] = fragment_at(key_data, size, leaf.prefix_size)
         else:  # the leaf's prefix changes
@@ -511,8 +542,11 @@ cdef class KeyIndex:
         memmove(&self.first_key[new_index + 1], &self.first_key[new_index], later_count * sizeof(PyObject*))
         memmove(&self.first_fragment[new_index + 1], &self.first_fragment[new_index], later_count * sizeof(uint64_t))
         memmove(&self.leaf_live_count[new_index + 1], &self.leaf_live_count[new_index], later_count * sizeof(int32_t))
+        memmove(&self.leaf_last_delete[new_index + 1], &self.leaf_last_delete[new_index], later_count * sizeof(int64_t))
         self.leaves[new_index] = new
         self.leaf_live_count[new_index] = 0
+        self.leaf_last_delete[new_index] = 0
+        invalidate_sums(&self.live_sums, max(leaf_index, 0))
         self.leaf_count += 1
         if leaf_index < 0 or keep == LEAF_MAX:  # the new leaf starts empty
             return 0
@@ -525,6 +559,7 @@ cdef class KeyIndex:
         self.set_first(new_index, self.keys[new.slot[0]])
         self.leaf_live_count[new_index] = self.count_live(new, 0, new.count)
         self.leaf_live_count[leaf_index] -= self.leaf_live_count[new_index]
+        self.leaf_last_delete[new_index] = self.leaf_last_delete[leaf_index]
         self.maybe_recompute_fragments(new)
         self.maybe_recompute_fragments(old)
         return 0
@@ -535,7 +570,8 @@ cdef class KeyIndex:
         cdef Leaf* leaf = self.leaves[leaf_index]
         cdef Py_ssize_t position = self.position_in(leaf_index, bytes_data(key), bytes_size(key))
         leaf.count -= 1
-        self.leaf_live_count[leaf_index] -= self.live[slot]
+        if self.live[slot]:
+            add_live(self, leaf_index, -1)
         memmove(&leaf.slot[position], &leaf.slot[position + 1], (leaf.count - position) * sizeof(uint32_t))
         memmove(&leaf.fragment[position], &leaf.fragment[position + 1], (leaf.count - position) * sizeof(uint64_t))
         if leaf.count == 0:
@@ -559,7 +595,8 @@ cdef class KeyIndex:
         right = self.leaves[left_index + 1]
         memcpy(&left.slot[left.count], right.slot, right.count * sizeof(uint32_t))
         left.count += right.count
-        self.leaf_live_count[left_index] += self.leaf_live_count[left_index + 1]
+        add_live(self, left_index, self.leaf_live_count[left_index + 1])
+        self.leaf_last_delete[left_index] = max(self.leaf_last_delete[left_index], self.leaf_last_delete[left_index + 1])
         self.drop_leaf(left_index + 1)
         self.recompute_fragments(left)
 
@@ -570,6 +607,8 @@ cdef class KeyIndex:
         memmove(&self.first_key[leaf_index], &self.first_key[leaf_index + 1], later_count * sizeof(PyObject*))
         memmove(&self.first_fragment[leaf_index], &self.first_fragment[leaf_index + 1], later_count * sizeof(uint64_t))
         memmove(&self.leaf_live_count[leaf_index], &self.leaf_live_count[leaf_index + 1], later_count * sizeof(int32_t))
+        memmove(&self.leaf_last_delete[leaf_index], &self.leaf_last_delete[leaf_index + 1], later_count * sizeof(int64_t))
+        invalidate_sums(&self.live_sums, leaf_index)
         self.leaf_count -= 1
 
     cdef void maybe_recompute_fragments(self, Leaf* leaf) noexcept:
@@ -613,6 +652,8 @@ cdef class KeyIndex:
         self.first_key = <PyObject**> resized(self.first_key, size * sizeof(PyObject*))
         self.first_fragment = <uint64_t*> resized(self.first_fragment, size * sizeof(uint64_t))
         self.leaf_live_count = <int32_t*> resized(self.leaf_live_count, size * sizeof(int32_t))
+        self.live_sums.nodes = <int32_t*> resized(self.live_sums.nodes, (size + 1) * sizeof(int32_t))
+        self.leaf_last_delete = <int64_t*> resized(self.leaf_last_delete, size * sizeof(int64_t))
         self.leaf_capacity = size
         if self.leaf_count:
             self.recompute_first_fragments()  # the shared prefix may have grown since keys were removed
@@ -620,7 +661,7 @@ cdef class KeyIndex:
 
     def check(self):
         """Verify every invariant of the index. Raises AssertionError. O(n)."""
-        cdef Py_ssize_t i, j, seen = 0
+        cdef Py_ssize_t i, j, seen = 0, live_total = 0
         cdef Leaf* leaf
         cdef Entry* entry
         cdef bytes previous_key = b""
@@ -630,6 +671,9 @@ cdef class KeyIndex:
             assert self.first_key[i] == self.keys[leaf.slot[0]], f"leaf {i} does not begin with its first key"
             check_fragment(<bytes> self.first_key[i], <bytes> self.first_key[0], self.prefix_size, self.first_fragment[i])
             assert self.leaf_live_count[i] == self.count_live(leaf, 0, leaf.count), f"leaf {i} miscounts its live keys"
+            live_total += self.leaf_live_count[i]
+            if i < self.live_sums.valid_count:  # reading further would build the sums, which a check must not do
+                assert sum_before(&self.live_sums, self.leaf_live_count, i + 1) == live_total, f"the sum up to leaf {i} is wrong"
             for j in range(leaf.count):
                 key = <bytes> self.keys[leaf.slot[j]]
                 assert previous_key < key, f"keys out of order: {previous_key!r} before {key!r}"

@@ -5,6 +5,12 @@ from libc.stdint cimport int32_t, int64_t
 from kubesim._core.store.key_index cimport Cursor, Entry, KeyIndex
 from kubesim._core.store.records cimport KeyValue
 
+ctypedef struct ReadCounts:         # how often a range has taken each path, so that tests can assert that they reach it
+    int64_t skips_now               # a current read has skipped leaves of deleted keys
+    int64_t skips_in_past           # a read at an old revision has skipped one
+    int64_t counts_by_key           # a count at an old revision has read the keys of the range
+    int64_t counts_by_log           # or the changes since
+
 cdef class Listener:                # a one-shot callback for the next write
     cdef RevisionStore store        # None once the listener is closed
     cdef object function
@@ -22,6 +28,7 @@ cdef class RevisionStore:
     cdef int32_t sub                # the sub-revision of the next change in this transaction
     cdef list armed_listeners       # the listeners to call at the next write
     cdef list compact_listeners     # the functions to call before each compaction
+    cdef readonly ReadCounts read_counts
 
     cdef KeyValue newest_record(self, object key)
     cdef KeyValue at_revision(self, KeyValue record, int64_t revision)

@@ -24,7 +24,7 @@ from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
 from cpython.ref cimport PyObject
 from libc.stdint cimport int64_t
 
-from kubesim._core.store.key_index cimport Cursor, Entry, KeyIndex, Leaf
+from kubesim._core.store.key_index cimport LEAF_MAX, Cursor, Entry, KeyIndex, Leaf
 from kubesim._core.store.records cimport DeleteResult, LazyValue, KeyValue, RangeResult
 
 from kubesim.errors import PicklableError
@@ -34,6 +34,10 @@ cdef extern from "Python.h":
     bint is_gc_type "PyObject_IS_GC"(object) noexcept
     bint is_tracked "PyObject_GC_IsTracked"(object) noexcept
     void untrack "PyObject_GC_UnTrack"(PyObject*) noexcept
+
+
+cdef enum:
+    CHANGES_PER_KEY = 4  # reading one key at an old revision costs about as much as reading this many changes of the log
 
 
 class Compacted(PicklableError):
@@ -80,6 +84,19 @@ cdef inline int64_t mod_revision_of(Entry* entry) noexcept:
     if entry is NULL:
         return 0
     return (<KeyValue> entry.newest).mod_revision if (<KeyValue> entry.newest).version else 0
+
+
+cdef inline bint is_in_range(bytes candidate, bytes key, bytes range_end) except -1:
+    return key <= candidate and (candidate < range_end or range_end == b"\0")
+
+
+cdef inline bint is_before(Cursor cursor, Cursor other) noexcept:
+    return cursor.leaf < other.leaf or (cursor.leaf == other.leaf and cursor.position < other.position)
+
+
+cdef inline Py_ssize_t key_count_max(Cursor start, Cursor stop) noexcept:
+    """An upper bound of the number of keys between the cursors, deleted ones included."""
+    return (stop.leaf - start.leaf) * LEAF_MAX + stop.position - start.position
 
 
 @cython.final
@@ -129,8 +146,11 @@ cdef class RevisionStore:
         """Return the keys in [key, range_end) at ``revision`` (0 or less: now), in order.
 
         A ``range_end`` of None selects one key, and ``b"\\0"`` all keys from ``key`` on. A ``limit`` of 0 or less is no limit. ``count``
-        ignores the limit: it comes from the index, and for an old revision is corrected by the changes since. Apart from that,
-        O(log n + keys returned). Raises Compacted, FutureRevision, and ValueError for an empty key.
+        ignores the limit. Raises Compacted, FutureRevision, and ValueError for an empty key.
+
+        A current read is O(keys returned), plus O(log n) for each run of deleted keys. A read at an old revision also passes the keys that
+        were created since, and takes a step for each leaf (a block of the index) whose keys were all deleted before. If it reaches its
+        limit, the count is O(keys of the range) or O(changes since), whichever is less.
         """
         cdef RangeResult result = RangeResult.__new__(RangeResult)
         cdef Cursor start, stop
@@ -146,10 +166,10 @@ cdef class RevisionStore:
         self.seek_range(key, range_end, &start, &stop)
         if revision:
             result.kvs = [] if count_only else self.collect_at_revision(start, stop, limit, revision)
-            if limit <= 0 and not count_only:
-                result.count = PyList_GET_SIZE(result.kvs)
-            else:
+            if count_only or 0 < limit == PyList_GET_SIZE(result.kvs):
                 result.count = self.count_at_revision(start, stop, key, range_end, revision)
+            else:
+                result.count = PyList_GET_SIZE(result.kvs)
         else:
             result.kvs = [] if count_only else self.collect_current(start, stop, limit)
             result.count = self.index.live_between(start, stop)
@@ -182,6 +202,35 @@ cdef class RevisionStore:
             while stop < size and (<KeyValue> PyList_GET_ITEM(self.log, stop)).sub > 0:  # include the rest of the last revision
                 stop += 1
         return self.log[start:stop]
+
+    def changes_by_key(self, bytes key not None, bytes range_end not None, int64_t after_revision, Py_ssize_t steps_max):
+        """Return those of ``changes(after_revision)`` that are in [key, range_end), by following each key's records instead of the log.
+
+        Each key of the range and each of its changes is a step. Return None if that takes more than ``steps_max``. Raises Compacted.
+        """
+        cdef Cursor start, stop
+        cdef KeyValue record
+        cdef list log_indexes = []
+        if after_revision < self.compact_revision:
+            # Compaction has cut the links between the changes of the log's first revision, so read those from the log.
+            for record in self.changes(after_revision, limit=1):
+                after_revision = record.mod_revision
+                if is_in_range(record.key, key, range_end):
+                    log_indexes.append(record.log_position - self.log_start)
+        self.seek_range(key, range_end, &start, &stop)
+        while is_before(start, stop):
+            steps_max -= 1
+            record = self.heads[self.index.leaves[start.leaf].slot[start.position]]
+            while steps_max >= 0 and record is not None and record.mod_revision > after_revision:
+                steps_max -= 1
+                if record.mod_revision <= self.revision:  # it is committed
+                    log_indexes.append(record.log_position - self.log_start)
+                record = record.older
+            if steps_max < 0:
+                return None
+            start = self.index.following(start)
+        log_indexes.sort()
+        return [self.log[i] for i in log_indexes]
 
     # -- writes
 
@@ -415,11 +464,11 @@ cdef class RevisionStore:
             record.key = older.key
             record.older = older
             if is_delete:
-                self.index.set_live(entry.slot, False)
+                self.index.set_live(entry.slot, False, revision)
             elif older.version == 0:  # a deleted key is created again
                 record.version = 1
                 record.create_revision = revision
-                self.index.set_live(entry.slot, True)
+                self.index.set_live(entry.slot, True, revision)
             else:
                 record.version = older.version + 1
                 record.create_revision = older.create_revision
@@ -522,7 +571,11 @@ cdef class RevisionStore:
         cdef list found = []
         cdef Leaf* leaf
         cdef Py_ssize_t i, last
-        while start.leaf < stop.leaf or (start.leaf == stop.leaf and start.position < stop.position):
+        while is_before(start, stop):
+            if start.leaf < stop.leaf and index.leaf_live_count[start.leaf] == 0:
+                self.read_counts.skips_now += 1
+                start = Cursor(leaf=index.next_live_leaf(start.leaf, stop.leaf), position=0)
+                continue
             leaf = index.leaves[start.leaf]
             last = stop.position if start.leaf == stop.leaf else leaf.count
             for i in range(start.position, last):
@@ -541,7 +594,11 @@ cdef class RevisionStore:
         cdef Leaf* leaf
         cdef KeyValue record
         cdef Py_ssize_t i, last
-        while start.leaf < stop.leaf or (start.leaf == stop.leaf and start.position < stop.position):
+        while is_before(start, stop):
+            if index.leaf_live_count[start.leaf] == 0 and index.leaf_last_delete[start.leaf] <= revision:
+                self.read_counts.skips_in_past += 1
+                start = Cursor(leaf=start.leaf + 1, position=0)
+                continue
             leaf = index.leaves[start.leaf]
             last = stop.position if start.leaf == stop.leaf else leaf.count
             for i in range(start.position, last):
@@ -555,13 +612,18 @@ cdef class RevisionStore:
         return found
 
     cdef Py_ssize_t count_at_revision(self, Cursor start, Cursor stop, object key, object range_end, int64_t revision) except -1:
-        """Count the keys of the range at ``revision``: the present ones, less those created since, plus those deleted since."""
-        cdef Py_ssize_t total = self.index.live_between(start, stop), i
-        cdef bint to_end = (<bytes> range_end) == b"\0"
+        """Count the keys of the range at ``revision``, by reading either these keys or the changes since."""
+        cdef Py_ssize_t first_change = self.log_index_after(revision), total, i
         cdef KeyValue record
-        for i in range(self.log_index_after(revision), PyList_GET_SIZE(self.log)):
+        if key_count_max(start, stop) * CHANGES_PER_KEY < PyList_GET_SIZE(self.log) - first_change:
+            self.read_counts.counts_by_key += 1
+            return len(self.collect_at_revision(start, stop, 0, revision))
+        # Take the present keys, less those created since, plus those deleted since.
+        self.read_counts.counts_by_log += 1
+        total = self.index.live_between(start, stop)
+        for i in range(first_change, PyList_GET_SIZE(self.log)):
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
-            if record.version <= 1 and record.key >= <bytes> key and (to_end or record.key < <bytes> range_end):
+            if record.version <= 1 and is_in_range(record.key, <bytes> key, <bytes> range_end):
                 total += 1 if record.version == 0 else -1  # version 0 is a delete, and version 1 a creation
         return total
 
@@ -613,7 +675,7 @@ cdef class RevisionStore:
                 self.heads[slot] = record
                 if source.mod_revision > compact_revision:
                     record.older = older
-            self.index.set_live(slot, source.version > 0)
+            self.index.set_live(slot, source.version > 0, source.mod_revision)
             record.stored_value = source.stored_value
             record.lease = source.lease
             record.mod_revision = source.mod_revision
@@ -681,6 +743,9 @@ cdef class RevisionStore:
         key = <bytes> self.index.keys[slot]
         assert self.index.find(key).newest == <PyObject*> record, f"the index does not lead to the newest record of {key!r}"
         assert self.index.live[slot] == (record.version > 0), f"{key!r} is counted as live, and is deleted, or the reverse"
+        if record.version == 0 and not self.index.unsorted_at[slot]:
+            leaf_index = self.index.leaf_of(key, len(key))
+            assert self.index.leaf_last_delete[leaf_index] >= record.mod_revision, f"{record!r} is after the last delete of its leaf"
         while record is not None:
             older = record.older
             assert record.key == key, f"{record!r} in the chain of {key!r}"

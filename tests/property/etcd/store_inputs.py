@@ -25,7 +25,7 @@ OFFSET_VALUES = (0, 0, 0, None, -1, 1)
 OFFSETS = st.sampled_from(OFFSET_VALUES)
 AGES = st.integers(-1, 12)
 WRITE_WEIGHTS = {"put": 8, "put_if": 2, "delete": 4, "delete_if": 1, "delete_range": 1, "begin": 1, "commit": 3, "compact": 2, "trim": 3}
-READ_WEIGHTS = {"range": 5, "get": 2, "changes": 2, "keys_with_lease": 1, "listen": 1, "dump_and_load": 0.5}
+READ_WEIGHTS = {"range": 5, "get": 2, "changes": 2, "changes_by_key": 2, "keys_with_lease": 1, "listen": 1, "dump_and_load": 0.5}
 
 
 class Call(NamedTuple):
@@ -51,9 +51,42 @@ def long_history(machine_class, seed):
         "age": OneOf(-1, 0, 0, 1, 2, 3, OneOf(*range(12)), OneOf(*range(40))),
         "limit": OneOf(0, 1, 2, 3),
         "count": OneOf(1, 2, 5),
+        "steps_max": OneOf(1, 5, 10_000),
         "near_compaction": OneOf(False, True),
         "in_slices": OneOf(False, True),
     }
     weights = WRITE_WEIGHTS | READ_WEIGHTS
     parameters = {rule: list(signature(getattr(machine_class, rule)).parameters)[1:] for rule in weights}
     return [Call(rule, {name: draw(arguments[name]) for name in parameters[rule]}) for rule in swarm(rng, weights, 150)]
+
+
+def queue_history(seed):
+    """Return calls that fill several leaves of the index, delete the first keys as a job queue does, and read in between."""
+    rng = Random(seed)
+
+    def draw_reads(revision_count):
+        bounds = [b"a", b"a500", b"b", b"b%03d" % rng.randrange(1000), b"c"]
+        for _ in range(4):
+            span = {"key": rng.choice(bounds), "range_end": rng.choice([*bounds, b"\0"]), "near_compaction": False}
+            age = rng.choice((0, 1, rng.randrange(revision_count)))
+            yield Call("range", span | {"age": age, "limit": rng.choice((0, 1, 5))})
+            yield Call("changes_by_key", span | {"age": age, "steps_max": rng.choice((50, 10_000))})
+
+    everything = {"key": b"a", "range_end": b"\0", "near_compaction": False}
+    few_keys = {"key": b"a000", "range_end": b"a010", "near_compaction": False}
+    return [
+        *(Call("put_many", {"prefix": prefix, "count": 300, "lease": rng.choice((0, 7))}) for prefix in rng.sample([b"a", b"b"], 2)),
+        *draw_reads(600),
+        Call("delete_range", {"key": b"a", "range_end": b"b%03d" % rng.randrange(900)}),
+        Call("put", {"key": b"c", "lease": 0}),
+        *draw_reads(600),
+        *(Call("range", everything | {"age": age, "limit": 1}) for age in (0, 1, 2)),
+        Call("range", few_keys | {"age": 600, "limit": 1}),
+        *(Call("changes_by_key", few_keys | {"age": 600, "steps_max": steps_max}) for steps_max in (1, 10_000)),
+        Call("put", {"key": b"a%03d" % rng.randrange(1000), "lease": 0}),
+        *draw_reads(600),
+        Call("compact", {"age": 2, "in_slices": rng.random() < 0.5}),  # at the revision of the deletes
+        Call("changes_by_key", everything | {"age": 3, "steps_max": 10_000}),
+        Call("compact", {"age": 1, "in_slices": False}),
+        *draw_reads(2),
+    ]
