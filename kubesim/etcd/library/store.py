@@ -80,7 +80,10 @@ class _StoreFeed:
     def take(self, timeout_ns: int | None) -> list[KeyValue]:
         """Return the new events. While there are none, advance the clock up to the timeout, so that leases can expire."""
         kernel = self._kernel
-        deadline_ns = _deadline_ns(kernel, timeout_ns or 0)
+        if not timeout_ns:
+            is_quiet = not self._past_events and self._watcher.skip_if_quiet()  # most polls of many watches find nothing
+            return [] if is_quiet else self._take_until(kernel.now_ns)
+        deadline_ns = _deadline_ns(kernel, timeout_ns)
         events = self._take_until(kernel.now_ns)
         while not events and kernel.now_ns < deadline_ns and not self._watcher.is_over:
             next_ns = kernel.next_time()  # the time of the next timer, such as a lease's expiry; -1 if there is none

@@ -2,6 +2,7 @@
 
 - A watcher reads exactly the changes of its range and kinds, once and in order. No read splits a revision.
 - A read stops only at its limit, or when the watcher has caught up.
+- A watcher that skips its read as quiet has nothing to read, and has caught up.
 - A watcher that has caught up is notified of its next change, once until it reads, and never after its end.
 - Only a compaction of unread revisions ends a watch, and none does while the unread changes fit into the buffer.
 - The buffer is bounded, and a cancelled watch leaves nothing behind.
@@ -92,7 +93,8 @@ class Watches:
         watcher = watched.watcher
         watched.is_notified = False
         is_compacted = watcher.revision + 1 < self.store.compact_revision
-        taken = outcome(watcher.take, limit)
+        is_quiet = self.rng.random() < 0.5 and watcher.skip_if_quiet()
+        taken = [] if is_quiet else outcome(watcher.take, limit)
         if taken is Compacted:
             assert is_compacted
             assert not watched.is_buffered
@@ -103,6 +105,7 @@ class Watches:
         assert taken == [change for change in watched.unread if change.revision <= last_revision]
         del watched.unread[: len(taken)]
         assert watcher.revision >= last_revision
+        assert not (is_quiet and watcher.is_behind)
         assert all(change.revision > watcher.revision for change in watched.unread)
         assert watcher.is_behind == (watcher.revision < self.store.revision)
         watched.knows_of_more = watcher.is_behind
@@ -147,7 +150,8 @@ class Watches:
 def test_each_watcher_reads_exactly_its_changes(seed):
     rng = Random(seed)
     buffer_bytes = rng.choice((400, 1000, watch.UNREAD_BYTES))
-    with patch.multiple(watch, UNREAD_BYTES=buffer_bytes, UNREAD_BYTES_MAX=buffer_bytes + 400, LOG_PAGE=3, LOG_PAGE_MIN=2):
+    reading = {"LOG_PAGE": 3, "LOG_PAGE_MIN": 2, "CHANGES_PER_STEP": rng.choice((1, watch.CHANGES_PER_STEP))}
+    with patch.multiple(watch, UNREAD_BYTES=buffer_bytes, UNREAD_BYTES_MAX=buffer_bytes + 400, **reading):
         watches = Watches(rng)
         for step in swarm(rng, {"watch": 3, "write": 10, "take_one": 5, "take_all": 0.5, "cancel": 1, "compact": 1, "run": 5}, 120):
             getattr(watches, step)()
