@@ -1,7 +1,7 @@
 """Records the operations of the clients of a simulated etcd cluster (a quorum), and checks that this history is linearizable.
 
 Deciding linearizability is NP-complete in general, but etcd's responses carry their revision, which gives the order. That leaves two
-checks, each in linear time:
+checks, each in near-linear time:
 
 - ``check_responses`` compares each response with the ``Reference``, a separate copy of etcd's state that executes the committed log.
 - ``check_order`` verifies that if operation A returned before B was called, B does not see an older revision than A.
@@ -15,13 +15,14 @@ from itertools import accumulate
 from types import SimpleNamespace
 from typing import Any, cast
 
-from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import LeaseNotFound
 from kubesim.etcd.kv import RangeResponse
-from kubesim.etcd.requests import Grant, KeepAlive, Request, Revoke
+from kubesim.etcd.requests import Grant, KeepAlive, Range, Request, Revoke
 from kubesim.etcd.state import State
 from kubesim.kernel.loop import Kernel
 from kubesim.quorum.checks.operations import Operation, revision_of
+from kubesim.quorum.checks.plain_history import PlainHistory
 from kubesim.quorum.checks.reference import AppliedEntry, Reference, comparable_response
 from kubesim.quorum.checks.rules import Broken
 from kubesim.quorum.checks.watches import WatchRecord
@@ -103,10 +104,13 @@ class History:
         entries: dict[int, list[AppliedEntry]] = {}  # keyed by id(entry.request), since equal requests may be different calls
         for entry in reference.log:
             entries.setdefault(id(getattr(entry.request, "origin", entry.request)), []).append(entry)
+        history = PlainHistory(reference.history)
+        reads = sorted((each for each in self.operations if each.is_read), key=_revision_read)
+        expected_responses = {read: _expected_response(read, history) for read in reads}
         with_revisions = []
         for operation in self.operations:
-            if operation.is_read:
-                _check_read(operation, reference)
+            if operation in expected_responses:
+                _check_read(operation, expected_responses[operation], reference)
             elif isinstance(operation.request, Grant):
                 _check_grant(operation, entries.get(id(operation.request), []))
             elif operation.request.kind in LOGGED_KINDS:
@@ -115,7 +119,7 @@ class History:
                     with_revisions.append((operation, effect.revision, effect.has_changed))
         self._check_order(with_revisions)
         for watch in self.watches:
-            watch.check(reference.history)
+            watch.check(history)
 
     def check_renewals(self, renewals: Container[int]) -> None:
         """Check each ``KeepAlive`` against ``renewals``, which has the ``id`` of those that renewed a lease."""
@@ -160,24 +164,34 @@ def _check_write(operation: Operation, entries: list[AppliedEntry]) -> AppliedEn
     return entries[0]
 
 
-def _check_read(operation: Operation, reference: Reference) -> None:
-    """Execute a read again on the reference, at the revision that its response reports, and compare the results."""
+def _revision_read(read: Operation) -> int:
+    """Return the revision whose state a read shows."""
+    request = read.request
+    return request.revision if isinstance(request, Range) and request.revision > 0 else read.revision
+
+
+def _expected_response(read: Operation, history: PlainHistory) -> Any:
+    """Execute a read again, at the revision that its response reports. Return None if there is no result to compare."""
+    if not read.revision or read.request.kind == "barrier":
+        return None  # the read failed, or it is a "barrier", which records only a revision
+    past = SimpleNamespace(store=_StoreAtRevision(history, read.revision))
+    try:
+        return read.request.execute(cast(State, past), now_ns=0)
+    except Compacted:
+        return None  # the revision was compacted before the reference was created
+    except FutureRevision as refusal:
+        return refusal
+
+
+def _check_read(operation: Operation, expected: Any, reference: Reference) -> None:
+    """Check that the revision of a read has existed, and that its response is the ``expected`` one."""
     rule = "K11" if operation.is_serializable else "K1"
     error = operation.error
     if isinstance(error, Compacted) and error.compact_revision > reference.state.store.compact_revision:
         raise _violation(rule, f"a read is refused, but revision {error.compact_revision} was never compacted", operation)
     if operation.revision > reference.history.revision:
         raise _violation(rule, f"a read sees a revision after the last committed one, {reference.history.revision}", operation)
-    if not operation.revision or operation.request.kind == "barrier":
-        return  # there is no result to compare: the read failed, or it is a "barrier", which records only a revision
-    past = SimpleNamespace(store=_StoreAtRevision(reference.history, operation.revision))
-    try:
-        expected = operation.request.execute(cast(State, past), now_ns=0)
-    except Compacted:
-        return  # the revision was compacted before the reference was created
-    except FutureRevision as refusal:
-        expected = refusal
-    if comparable_response(expected) != comparable_response(operation.response):
+    if expected is not None and comparable_response(expected) != comparable_response(operation.response):
         text = f"a read differs from the store at revision {operation.revision}: {comparable_response(expected)}"
         raise _violation(rule, text, operation)
 
@@ -185,14 +199,20 @@ def _check_read(operation: Operation, reference: Reference) -> None:
 class _StoreAtRevision:
     """A view of a store as it was at ``revision``. It has only the methods that reads and read-only transactions use."""
 
-    def __init__(self, store: RevisionStore, revision: int) -> None:
-        self._store = store
+    def __init__(self, history: PlainHistory, revision: int) -> None:
+        self._history = history
         self.revision = revision
-        self.compact_revision = store.compact_revision
+        self.compact_revision = history.compact_revision
 
     def range(self, key: bytes, range_end: bytes | None = None, revision: int = 0, limit: int = 0, count_only: bool = False) -> Any:
         """Read at the view's revision, or at an earlier one."""
         if revision > self.revision:
             raise FutureRevision(revision, self.revision)
-        found = self._store.range(key, range_end, revision if revision > 0 else self.revision, limit, count_only)
-        return RangeResponse(found.kvs, found.count, found.more, self.revision)
+        if revision <= 0:
+            revision = self.revision
+        if revision < self.compact_revision:
+            raise Compacted(revision, self.compact_revision)
+        records, count = self._history.read(key, range_end, revision, 1 if count_only else limit)
+        if count_only:
+            return RangeResponse([], count, False, self.revision)
+        return RangeResponse(records, count, count > len(records), self.revision)

@@ -1,7 +1,7 @@
 """``Operation``, one client call in the recorded history of a simulated etcd cluster, and helpers that classify and describe requests."""
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeRequest
@@ -84,7 +84,8 @@ class Operation:
 
 def is_read(request: Request) -> bool:
     """Whether a request reads keys and changes nothing."""
-    return isinstance(request, Range | Barrier) or (isinstance(request, Txn) and is_read_only(request.txn))
+    kind = request.kind
+    return kind in ("range", "barrier") or (kind == "txn" and is_read_only(cast(Txn, request).txn))
 
 
 def revision_of(request: Request, response: Any) -> int:

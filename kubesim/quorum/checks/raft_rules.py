@@ -335,10 +335,9 @@ class RaftRules:
             require(0 <= progress.match < progress.next, "S13", f"{target:x} matches {progress.match}, next is {progress.next}")
 
 
-class _EntryContent(NamedTuple):
-    term: int
-    type: str
-    data: Any
+def _differ(entry: Entry, other: Entry) -> bool:
+    """Whether two entries have different contents. Members mostly share the same object."""
+    return entry is not other and (entry.term, entry.type, entry.data) != (other.term, other.type, other.data)
 
 
 def check_logs(running: list[Member]) -> None:
@@ -349,7 +348,7 @@ def check_logs(running: list[Member]) -> None:
         raft, other_raft = member.node.raft, other.node.raft
         pair = f"{member.name} and {other.name}"
         shared_indexes = log.keys() & other_log.keys()
-        first_difference = min((index for index in shared_indexes if log[index] != other_log[index]), default=None)
+        first_difference = min((index for index in shared_indexes if _differ(log[index], other_log[index])), default=None)
         if first_difference is not None:
             last_same_term = max((index for index in shared_indexes if log[index].term == other_log[index].term), default=0)
             require(first_difference > last_same_term, "S4", f"the logs of {pair} differ before entry {last_same_term}")
@@ -362,8 +361,8 @@ def check_logs(running: list[Member]) -> None:
             require(leader_last >= other_last, "S3", f"{other.name} has a later entry of {member.name}'s term {raft.term}")
 
 
-def whole_log(member: Member) -> dict[int, _EntryContent]:
+def whole_log(member: Member) -> dict[int, Entry]:
     """Return all entries that a running member has, by index."""
     log = member.node.raft.log
     first = max(log.first_index, member.disk.storage.first_index)
-    return {entry.index: _EntryContent(entry.term, entry.type, entry.data) for entry in log.slice(first, log.last_index + 1)}
+    return {entry.index: entry for entry in log.slice(first, log.last_index + 1)}

@@ -5,6 +5,7 @@ response, and its revision afterwards, must equal the reference's. A difference 
 (commits agree), K1 (linearizable), K2 (revisions agree), K9 (entries apply once) or K10 (states agree).
 """
 
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from kubesim._core.store.records import DeleteResult, KeyValue, RangeResult
@@ -15,23 +16,30 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.member_requests import Publish
 from kubesim.etcd.raft import NORMAL, Entry
 from kubesim.etcd.requests import Request
-from kubesim.etcd.state import State
+from kubesim.etcd.state import State, StateDump
 from kubesim.quorum.checks.rules import Broken, require
 
 SCALARS = frozenset((int, bool, bytes, str, type(None)))
+# A union in the call of ``isinstance`` would be built anew for each response.
+RANGE_TYPES = (RangeResult, RangeResponse)
+SEQUENCE_TYPES = (list, tuple)
+RECORDS_PER_ENTRY = 32  # a whole state of n records is saved at most once per n / 32 entries, so that time and memory stay linear
+
+_fields_of = attrgetter("key", "value", "create_revision", "mod_revision", "sub", "version", "lease")
 
 
 def comparable_record(record: KeyValue | None) -> tuple[Any, ...] | None:
     """Return a record as a tuple that compares by content. ``sub`` is the index of the change within its transaction."""
-    if record is None:
-        return None
-    return (record.key, record.value, record.create_revision, record.mod_revision, record.sub, record.version, record.lease)
+    return None if record is None else _fields_of(record)
 
 
 def comparable_state(state: State) -> tuple[Any, ...]:
     """Return the keys, their history and the leases of a state as tuples."""
-    dump = state.dump()
-    return (dump.revision, dump.compact_revision, tuple(comparable_record(record) for record in dump.records), tuple(dump.leases))
+    return _comparable_dump(state.dump())
+
+
+def _comparable_dump(dump: StateDump) -> tuple[Any, ...]:
+    return (dump.revision, dump.compact_revision, tuple(map(_fields_of, dump.records)), tuple(dump.leases))
 
 
 def comparable_response(response: Any) -> Any:
@@ -40,9 +48,9 @@ def comparable_response(response: Any) -> Any:
         return response
     if isinstance(response, KeyValue):
         return comparable_record(response)
-    if isinstance(response, RangeResult | RangeResponse):
-        return response.revision, response.count, comparable_response(response.kvs)
-    if isinstance(response, list | tuple):
+    if isinstance(response, RANGE_TYPES):
+        return response.revision, response.count, list(map(_fields_of, response.kvs))
+    if isinstance(response, SEQUENCE_TYPES):
         return [comparable_response(item) for item in response]
     if isinstance(response, dict):
         return {name: comparable_response(item) for name, item in response.items()}
@@ -66,6 +74,7 @@ class Reference:
     """The reference state. It starts as a copy of the state of ``member``, or empty if no member is given.
 
     If ``full_comparison_interval`` is not 0, members' whole states are also compared at each entry whose index is a multiple of it.
+    Large states are compared less often; see ``RECORDS_PER_ENTRY``.
 
     Attributes:
         history: A store with the same changes that is never compacted.
@@ -80,7 +89,8 @@ class Reference:
         self.last_changes: list[KeyValue] = []
         self._start_index = 0
         self._full_comparison_interval = full_comparison_interval
-        self._saved_states: dict[int, tuple[Any, ...]] = {}  # entry index -> the comparable state after that entry
+        self._saved_states: dict[int, StateDump] = {}  # entry index -> the state after that entry
+        self._next_saved_index = 0  # no state is saved before this entry
         if member is not None:
             dump = member.state.dump()
             self.state.load(dump, now_ns=0)
@@ -133,12 +143,17 @@ class Reference:
         comparable = comparable_response(response)
         self.log.append(AppliedEntry(entry.term, request, comparable, store.revision, store.compact_revision, has_changed))
         if self._full_comparison_interval and entry.index % self._full_comparison_interval == 0:
-            self._saved_states[entry.index] = comparable_state(self.state)
+            self._save_state(entry.index)
+
+    def _save_state(self, index: int) -> None:
+        if index >= self._next_saved_index:
+            dump = self._saved_states[index] = self.state.dump()
+            self._next_saved_index = index + (len(dump.records) + len(dump.leases)) // RECORDS_PER_ENTRY
 
     def compare_saved(self, member: Member) -> None:
         """Compare a member's whole state with the reference's at the member's applied index, if that state was saved."""
         saved_state = self._saved_states.get(member.applied_index)
-        if saved_state is not None and comparable_state(member.state) != saved_state:
+        if saved_state is not None and comparable_state(member.state) != _comparable_dump(saved_state):
             raise Broken("K10", f"{member.name} has other keys or leases than the reference after entry {member.applied_index}")
 
     def compare_current(self, member: Member) -> None:

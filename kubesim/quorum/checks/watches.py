@@ -9,6 +9,7 @@ from itertools import zip_longest
 
 from kubesim._core.store.records import Change
 from kubesim._core.store.revision_store import Compacted, RevisionStore
+from kubesim.quorum.checks.plain_history import PlainHistory
 from kubesim.quorum.checks.reference import comparable_record
 from kubesim.quorum.checks.rules import Broken
 
@@ -47,14 +48,16 @@ class WatchRecord:
         """Record the error with which the watch has ended."""
         self.error = error
 
-    def check(self, history: RevisionStore) -> None:
-        """Check the received events against ``history``, a store with all changes that is never compacted. Raises Broken."""
+    def check(self, history: RevisionStore | PlainHistory) -> None:
+        """Check the received events against a store that is never compacted. Several watches share its ``PlainHistory``. Raises Broken."""
+        if isinstance(history, RevisionStore):
+            history = PlainHistory(history)
         self._check_order()
         self._check_end()
         start = max(self.start_revision, history.compact_revision + 1)
         changes = (change for changes, _ in self._batches for change in changes)
         received = [(change, previous) for change, previous in zip(changes, self._previous, strict=True) if change.revision >= start]
-        expected = [change for change in history.changes(start - 1) if self._covers(change)]
+        expected = [change for change in history.changes(self.key, self.range_end, start, self.revision) if self._wants(change)]
         for event, wanted in zip_longest(received, expected):
             change, previous = event or (None, None)
             if comparable_record(change) != comparable_record(wanted):
@@ -83,12 +86,8 @@ class WatchRecord:
         if self.error.compact_revision <= self.revision + 1:
             raise Broken("W11", f"{self} ended at revision {self.revision} because {self.error.compact_revision} was compacted")
 
-    def _covers(self, change: Change) -> bool:
-        if change.revision > self.revision or ("NODELETE" if change.is_delete else "NOPUT") in self._filters:
-            return False
-        if self.range_end is None:
-            return change.key == self.key
-        return self.key <= change.key and (self.range_end == b"\0" or change.key < self.range_end)
+    def _wants(self, change: Change) -> bool:
+        return ("NODELETE" if change.is_delete else "NOPUT") not in self._filters
 
 
 def _previous_values(change: Change) -> list[object]:
