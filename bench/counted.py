@@ -17,7 +17,7 @@ from unittest.mock import patch
 
 import kubesim
 from bench.cluster.workloads import measure
-from bench.etcd import quorum
+from bench.etcd import job_queue, quorum
 from kubesim.etcd import Key, Put
 from kubesim.studies.replay.synthetic import generate_trace
 from kubesim.testing import builders
@@ -69,6 +69,13 @@ def store(scale: float) -> float:
     return time.process_time() - start
 
 
+def store_queue(scale: float) -> float:
+    """Add jobs to a store and take the oldest, without a compaction."""
+    gc.unfreeze()  # a user's program has frozen nothing, so its collections count in full
+    job_count = round(20_000 * scale)
+    return job_count * job_queue.seconds_per_job(job_queue.run_store, job_count)
+
+
 def quorum_puts(scale: float, skips_idle_time: bool = True) -> float:
     """Eight clients write to three members."""
     start = time.process_time()
@@ -87,6 +94,7 @@ COUNTED: dict[str, Callable[[float], float]] = {
     "engine-reads": engine_reads,
     "replay": replay,
     "store": store,
+    "store-queue": store_queue,
     "quorum": quorum_puts,
     "quorum-no-skipping": partial(quorum_puts, skips_idle_time=False),
 }

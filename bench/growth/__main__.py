@@ -31,6 +31,7 @@ from bench.growth.mixes import MIX_WORDS, judge_mixes
 from bench.growth.nodes import NODES_WORDS, judge_queues
 from bench.growth.pairs import PAIRS_WORDS, judge_pairs
 from bench.growth.queue import QueueLoad
+from bench.growth.store_queue import judge_store
 
 DOUBLING_PODS_MIN = 10_000
 CHANCE_LINES_PER_POD = 6  # a line that runs less often may seem quadratic by chance
@@ -40,8 +41,9 @@ CONFIRMATION_FACTORS = (2, 4)
 # These stand in place of a shape, and time replays. Each has the function that judges them, and the words that may follow.
 REPLAYS = {"mixes": (judge_mixes, MIX_WORDS), "nodes": (judge_queues, NODES_WORDS), "pairs": (judge_pairs, PAIRS_WORDS)}
 REPLAYS["bulk"] = (judge_bulk, BULK_WORDS)
+REPLAYS["store"] = (judge_store, [])
 WORDS = {"Shapes": [*SHAPES, *REPLAYS], "Features": FEATURES, "Events": EVENTS}
-WORDS |= {f"After {shape}": words for shape, (_, words) in REPLAYS.items()}
+WORDS |= {f"After {shape}": words for shape, (_, words) in REPLAYS.items() if words}
 # The functions whose growth ends at a larger size. README.md says where.
 BOUNDED = {
     "FamilyEndpoints._apply_difference", "_drop_deprecated_topology", "with_defaults", "with_item_defaults", "without_key", "map_items",
@@ -246,6 +248,8 @@ def main(words: tuple[str, ...], seed: int, draw_count: int, pods: int | None, i
     The shape "mixes" times long queues of mixed jobs, and --pods then counts jobs: python -m bench growth mixes two_families array
 
     The shape "bulk" creates, changes and deletes 1,200 and 5,000 objects of each kind: python -m bench growth bulk claims
+
+    The shape "store" times a job queue on Store at two sizes, and --pods then counts jobs: python -m bench growth store
 
     The shape "nodes" times the batch queues on 400 and 4,000 nodes: python -m bench growth nodes long srtf
 

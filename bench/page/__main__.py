@@ -26,7 +26,7 @@ from bench.__main__ import median_runs, run_in_child
 from bench.cluster.inputs import owned_applications
 from bench.cluster.workloads import WORKLOADS
 from bench.engine import episodes, large_replay, philly, plugins, real_scheduler, replay
-from bench.etcd import etcd_puts, quorum, store
+from bench.etcd import etcd_puts, job_queue, quorum, store
 from bench.figures import figure, markdown
 from bench.peers.control_plane import missing_binaries
 from bench.rounds import Seconds, alternate, median_round, ratio_text
@@ -161,6 +161,8 @@ def etcd_rows(scale: float) -> Iterator[Row]:
     for operation, by_store in by_operation.items():
         for peer in store.PEERS:
             yield compared(f"`Store`: {operation}", by_store[store.OURS], peer, by_store[peer])
+    our_jobs, their_jobs = job_queue.queue_seconds(round(job_queue.JOB_COUNT * scale), SHORT_ROUNDS)
+    yield compared("`Store`: add a job and take the oldest", our_jobs, job_queue.PEER, their_jobs)
     _, seconds = replay.timed(partial(quorum.puts, skips=True), SHORT_ROUNDS)
     yield alone("A simulated quorum of three members: put", seconds / quorum.PUTS)
 
