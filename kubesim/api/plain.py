@@ -3,6 +3,7 @@
 Inside kubesim, objects are read-only and share their nested dicts and lists, and many caches are keyed by the identity of those.
 *Interning* replaces equal dicts or lists with one shared object, so that the caches also work for Pods that were read from a file or built
 in a loop. In the other direction, ``copy`` makes a deep copy of a result, which the user is free to modify.
+``ListRecycler`` does that for lists that are read again and again.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,9 +12,10 @@ from enum import Enum
 from pathlib import PurePath
 from typing import Any
 
+from kubesim._core.api.recycler import ListRecycler
 from kubesim._core.api.trees import NotJson, TreeInterner, copy
 
-__all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "from_numpy", "is_object", "to_json_type"]
+__all__ = ["DEPTH_MAX", "Interner", "ListRecycler", "NotJson", "copy", "from_numpy", "is_object", "to_json_type"]
 
 DEPTH_MAX = 128
 VALUES_MAX = 5_000_000  # the most values that one object may contain

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 
 from kubesim._core.kernel.long_call import LongCall
 from kubesim.api.errors import ApiError
-from kubesim.api.plain import Interner
+from kubesim.api.plain import Interner, ListRecycler
 from kubesim.api.release import FeatureGates
 from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.routes import WriteRoutes
@@ -227,6 +227,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.apiserver.outbound_client.functions.simulated.listeners.append(self.warnings.append)  # warnings about simulated webhooks
         self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()  # copies the user's values before they are stored
+        self._kubesim_recycler = ListRecycler()
         self.supervisor = Supervisor(self.parts)
         cluster = weakref.proxy(self)  # a server replaces the supervisor later; a strong reference would be a cycle
         self._applier = Applier(

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Unpack
 
-from kubesim.api.plain import Interner, copy
+from kubesim.api.plain import Interner, ListRecycler, copy
 from kubesim.api.selectors import SelectorSource, as_text
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.apply import USER, Applier
@@ -44,6 +44,7 @@ class ObjectsMixin:
     _applier: Applier
     _catch_up: CatchUp
     _intern: Interner  # copies the user's values before they are stored
+    _kubesim_recycler: ListRecycler  # copies the lists that the user reads
 
     @long_call
     def apply(self, *sources: Source, recursive: bool = False) -> list[Object]:
@@ -105,6 +106,8 @@ class ObjectsMixin:
         """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names.
 
         ``selector`` is a label selector such as ``"app=web"``, or a dict of labels. ``label_selector`` is its former name.
+
+        ``objects`` reads without copying. To create many Pods, ``apply`` them as one list, which is cheaper than a call for each.
         """
         if isinstance(namespace, str) and not SELECTOR_CHARACTERS.isdisjoint(namespace):
             self._warn("list", f"{namespace!r} is read as a namespace; to select by labels, write selector={namespace!r}")
@@ -113,7 +116,7 @@ class ObjectsMixin:
         if self._can_read_store(resource.name):
             objects = stored_objects(self._reader, resource, *self._intern([namespace, label_selector]))
             self._catch_up.note_read(resource.name, objects)
-            return self._catch_up.watched(copy(objects))
+            return self._catch_up.watched(self._kubesim_recycler.copies(objects, resource.name, namespace, label_selector))
         options = {"labelSelector": label_selector} if label_selector else {}
         return self._catch_up.watched(self._call("list", kind, namespace, options=options)["items"])
 
@@ -176,4 +179,7 @@ class ObjectsMixin:
         else:
             self._catch_up.note_written()
         self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
+        if verb == "list" and resource.name in self.parts.apiserver.registry.by_name:  # an aggregated API may change its objects in place
+            selector = request.options.get("labelSelector", "")
+            return {"items": self._kubesim_recycler.copies(result["items"], resource.name, namespace, selector)}
         return copy(result)

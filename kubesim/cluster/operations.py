@@ -10,12 +10,14 @@ from functools import partial
 from numbers import Integral
 from typing import Any, Self
 
+from kubesim._core.apiserver.events import with_reason
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of
 from kubesim.api.node_labels import finalizer_removal_patch
-from kubesim.api.plain import copy, from_numpy
+from kubesim.api.plain import from_numpy
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import SelectorSource, as_text
+from kubesim.apiserver.metadata import stored_objects
 from kubesim.apiserver.requests import patch
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.store_index import ByInvolvedName
@@ -172,8 +174,11 @@ class OperationsMixin(ObjectsMixin):
         apiserver = self.parts.apiserver
         canonical_kind = resource_of(apiserver, kind).kind.kind if kind else ""  # "Pod" for "pods", for example
         wanted = {"kind": canonical_kind, "name": name}  # the fields of ``involvedObject``; "" matches any value
+        resource = apiserver.registry.by_name["events"]
         if name:
-            candidates = apiserver.indexes.candidates(apiserver.registry.by_name["events"], ByInvolvedName, [name], namespace)
+            candidates = apiserver.indexes.candidates(resource, ByInvolvedName, [name], namespace)
+        elif reason:
+            candidates = stored_objects(with_reason(self.parts.store.range(*resource.range(namespace)).kvs, reason))
         else:
             candidates = apiserver.peek_all("events", namespace)
         found = [
@@ -181,7 +186,8 @@ class OperationsMixin(ObjectsMixin):
             for event in candidates
             if reason in ("", event.get("reason")) and all(value in ("", event["involvedObject"].get(key)) for key, value in wanted.items())
         ]
-        return copy(sorted(found, key=lambda event: (event["metadata"]["creationTimestamp"], int(event["metadata"]["resourceVersion"]))))
+        found.sort(key=lambda event: (event["metadata"]["creationTimestamp"], int(event["metadata"]["resourceVersion"])))
+        return self._kubesim_recycler.copies(found, resource.name, namespace, f"{kind} {name} {reason}")
 
     def logs(self, name: str, namespace: str = "default", container: str = "") -> list[str]:
         """The lines that a container has printed (by its command, or the annotation ``kubesim.dev/log``); by default the first one's.

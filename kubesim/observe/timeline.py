@@ -39,8 +39,5 @@ class Timeline(RecentWrites):
         """The writes to the objects selected, oldest first; an empty argument selects all."""
         return [
             Entry(time_ns, revision, user, f"{verb} {subresource}".strip(), row_resource, row_namespace, row_name)
-            for time_ns, revision, user, verb, row_resource, subresource, row_namespace, row_name in self.rows()
-            if (not resource or row_resource == resource)
-            and (not namespace or row_namespace == namespace)
-            and (not name or row_name == name)
+            for time_ns, revision, user, verb, row_resource, subresource, row_namespace, row_name in self.rows(resource, namespace, name)
         ]

@@ -7,6 +7,7 @@ from kubesim._core.apiserver.commit import CommitRecorder
 from kubesim._core.apiserver.requests import Request
 from kubesim._core.kernel.event_queue import EventQueue
 from kubesim._core.kernel.random import Stream
+from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.types import Object
 
@@ -17,6 +18,8 @@ class LazyEvent:
     template: EventTemplate
     name: str
     def request(self) -> Request: ...
+
+def with_reason(records: list[KeyValue], reason: str) -> list[KeyValue]: ...
 
 class SharedLease:
     def __init__(self, clock: EventQueue) -> None: ...

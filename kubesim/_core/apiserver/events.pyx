@@ -20,6 +20,7 @@ from kubesim._core.kernel.calendar cimport rfc3339, rfc3339_micro
 from kubesim._core.kernel.fingerprint cimport TEXT, hash_entry, hash_mapping, hash_bytes
 from kubesim._core.kernel.random cimport Stream, uuid_text, write_uuid
 from kubesim._core.observe.tally cimport WriteObserver
+from kubesim._core.store.records cimport KeyValue
 from kubesim._core.store.revision_store cimport RevisionStore
 
 cdef extern from "Python.h":
@@ -174,6 +175,16 @@ cdef class LazyEvent(LazyValue):
         if self.template.manager_entry is None:
             return hash_mapping(5, total)
         return hash_mapping(6, total + fingerprint.hash_entry("managedFields", self.managed_fields()))
+
+
+def with_reason(list records not None, reason):
+    """Return those of the store's records of Events that have this reason, and build none."""
+    cdef KeyValue record
+    return [record for record in records if reason_of(record.stored_value) == reason]
+
+
+cdef inline object reason_of(event):
+    return (<LazyEvent> event).reason if type(event) is LazyEvent else event.get("reason")
 
 
 cdef bint fits(str text, size_max) except -1:

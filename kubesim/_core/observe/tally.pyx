@@ -85,17 +85,27 @@ cdef class RecentWrites(WriteObserver):
         Py_XDECREF(replaced.name)
         return 0
 
-    def rows(self):
-        """Return (time_ns, revision, user, verb, resource, subresource, namespace, name) for each write, oldest first."""
+    def rows(self, resource="", namespace="", name=""):
+        """Return (time_ns, revision, user, verb, resource, subresource, namespace, name) for each selected write, oldest first.
+
+        An empty argument selects all.
+        """
         cdef Write write
         cdef Py_ssize_t number
         cdef list rows = []
         for number in range(max(self.count - self.size_max, 0), self.count):
             write = self.writes[number % self.size_max]
-            namespace, name = <object> write.namespace, <object> write.name
-            if not isinstance(name, str):
-                namespace, name = name.template.namespace, name.name
-            rows.append((write.time_ns, write.revision, *<tuple> write.labels, namespace, name))
+            if resource and (<tuple> write.labels)[2] != resource:
+                continue
+            written_namespace = <object> write.namespace
+            written_name = <object> write.name
+            if not isinstance(written_name, str):
+                event = written_name
+                written_namespace = event.template.namespace
+                written_name = event.name
+            if (name and written_name != name) or (namespace and written_namespace != namespace):
+                continue
+            rows.append((write.time_ns, write.revision, *<tuple> write.labels, written_namespace, written_name))
         return rows
 
 

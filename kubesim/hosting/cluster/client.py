@@ -4,7 +4,7 @@ from typing import Any, Unpack
 
 from kubesim.api import meta, selectors
 from kubesim.api.errors import bad_request
-from kubesim.api.plain import Interner, copy
+from kubesim.api.plain import Interner, ListRecycler, copy
 from kubesim.api.selectors import SelectorSource
 from kubesim.apiserver.requests import Request
 from kubesim.client.selecting import selected
@@ -25,6 +25,7 @@ class Client:
         self._connection = connection
         self._apiserver = connection.plane.apiserver  # ``plane`` is the simulated control plane
         self._intern = Interner()  # copies a request body, so that equal parts become one shared read-only object
+        self._recycler = ListRecycler()
 
     def __repr__(self) -> str:
         return f"<Client at {self.now}>"
@@ -42,9 +43,10 @@ class Client:
     def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
         """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
         resource, namespace = self._resolve(kind, namespace)
-        parsed = selectors.parse(selectors.as_text(selector, label_selector))
+        selector_text = selectors.as_text(selector, label_selector)
+        parsed = selectors.parse(selector_text)
         objects = selected(self._connection.informer(resource), namespace, parsed)
-        return [copy(objects[key]) for key in sorted(objects)]
+        return self._recycler.copies([objects[key] for key in sorted(objects)], resource, namespace, selector_text)
 
     def create(self, obj: Object) -> Object:
         """Create an object and return it as stored."""

@@ -1,0 +1,10 @@
+"""Type stubs for recycled deep copies. The .pyx file of the same name has the documentation."""
+
+from collections.abc import Iterable
+
+from kubesim.types import Object
+
+class ListRecycler:
+    def copies(self, originals: Iterable[Object], resource: str, namespace: str, selector: str) -> list[Object]: ...
+
+def use_dict_versions(is_wanted: bool) -> bool: ...

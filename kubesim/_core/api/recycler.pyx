@@ -1,0 +1,260 @@
+"""The copies of stored objects that user code reads. Each behaves like a new deep copy, but most are recycled.
+
+A copy is handed out again if nothing else refers to any of its dicts and lists, and none of these has changed. ``zip`` recycles its tuples
+by the same rule. Up to Python 3.13, the test takes a few comparisons for each container, since CPython gives a dict a new version at each
+change. Python 3.14 has no such version, so there the copy is compared with its original.
+
+A reader has a list called ``kept``, with a *place* for each object that it reads. A place tells what was last read there: None, an object
+that was read once, or the ``Copy`` of one that was read again.
+
+The reference implementation is ``copy``; tests/property/apiserver/test_recycled_lists.py and tests/scheduler/test_copies.py compare them.
+"""
+
+cimport cython
+from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
+from cpython.mem cimport PyMem_Free, PyMem_Malloc
+from cpython.object cimport PyObject
+from libc.stdint cimport uint64_t, uintptr_t
+
+from kubesim._core.api.memo import evict_if_full
+from kubesim._core.api.trees import copy
+
+cdef extern from "Python.h":
+    """
+    #define HAS_DICT_VERSIONS (PY_VERSION_HEX < 0x030E0000)
+    #pragma GCC diagnostic push
+    #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+    static inline uint64_t dict_version(PyObject *dict) {
+    #if HAS_DICT_VERSIONS
+        return ((PyDictObject *) dict)->ma_version_tag;
+    #else
+        return 0;
+    #endif
+    }
+    #pragma GCC diagnostic pop
+    """
+    bint HAS_DICT_VERSIONS
+    uint64_t dict_version(PyObject *dict)
+    Py_ssize_t Py_REFCNT(PyObject *value)
+    Py_ssize_t Py_SIZE(PyObject *value)
+    bint PyDict_Check(PyObject *value)
+    bint PyDict_CheckExact(PyObject *value)
+    Py_ssize_t PyDict_GET_SIZE(PyObject *dict)
+    bint PyDict_Next(PyObject *dict, Py_ssize_t *position, PyObject **key, PyObject **value)
+    bint PyList_Check(PyObject *value)
+    bint PyList_CheckExact(PyObject *value)
+    bint PyGC_Disable()
+    bint PyGC_Enable()
+    void prefetch "__builtin_prefetch"(const void *address) noexcept
+
+cdef enum:
+    QUERIES_MAX = 8
+    LIST_LENGTH_MIN = 16  # a shorter list is cheap to copy, and must not evict a long one
+    LOAD_DISTANCE = 4     # how many copies ahead the memory is prefetched
+
+cdef bint uses_dict_versions = HAS_DICT_VERSIONS
+
+
+@cython.final
+cdef class Copy:
+    """One copy of ``original``, with a record of how it was made."""
+
+    cdef object original
+    cdef list containers  # its dicts and lists, the outermost first; without ``stamps``, only that one
+    # For each container in turn: a dict's version, or a list's length and the addresses of its items. ``original`` and ``containers``
+    # keep these items alive, so no other object can get such an address. NULL if the versions of dicts are not used.
+    cdef uint64_t *stamps
+    cdef Copy previous  # a loop often still holds the last result while it reads the next, so two copies take turns
+
+    def __dealloc__(self):
+        PyMem_Free(self.stamps)
+
+    cdef void load(self) noexcept:
+        """Begin to load what ``is_like_new`` reads. In a long list, each container would be a cache miss."""
+        cdef Py_ssize_t index
+        prefetch(self.stamps)
+        for index in range(PyList_GET_SIZE(self.containers)):
+            prefetch(PyList_GET_ITEM(self.containers, index))
+
+    cdef bint is_like_new(self) noexcept:
+        cdef const uint64_t *stamp = self.stamps
+        cdef PyObject *container
+        cdef Py_ssize_t index, position
+        if stamp == NULL:
+            return is_unshared_copy(PyList_GET_ITEM(self.containers, 0), <PyObject *> self.original)
+        for index in range(PyList_GET_SIZE(self.containers)):
+            container = PyList_GET_ITEM(self.containers, index)
+            if Py_REFCNT(container) != (2 if index else 1):  # ``containers``, and its parent
+                return False
+            if PyDict_CheckExact(container):
+                if stamp[0] != dict_version(container):
+                    return False
+            elif stamp[0] != <uint64_t> PyList_GET_SIZE(<object> container):
+                return False
+            else:
+                for position in range(PyList_GET_SIZE(<object> container)):
+                    stamp += 1
+                    if stamp[0] != <uintptr_t> PyList_GET_ITEM(<object> container, position):
+                        return False
+            stamp += 1
+        return True
+
+    cdef int record(self, Py_ssize_t stamp_count) except -1:
+        cdef uint64_t *stamp = <uint64_t *> PyMem_Malloc(stamp_count * sizeof(uint64_t))
+        if stamp == NULL:
+            raise MemoryError
+        self.stamps = stamp
+        for container in self.containers:
+            if type(container) is dict:
+                stamp[0] = dict_version(<PyObject *> container)
+            else:
+                stamp[0] = len(container)
+                for item in <list> container:
+                    stamp += 1
+                    stamp[0] = <uintptr_t> <PyObject *> item
+            stamp += 1
+        return 0
+
+
+cdef Py_ssize_t collect(value, list containers) except -1:
+    """Append the dicts and lists of a value to ``containers``, and return how many stamps they need."""
+    cdef Py_ssize_t stamp_count = 1
+    if type(value) is not dict and type(value) is not list:
+        return 0
+    containers.append(value)
+    if type(value) is dict:
+        for item in (<dict> value).values():
+            stamp_count += collect(item, containers)
+    else:
+        for item in <list> value:
+            stamp_count += 1 + collect(item, containers)
+    return stamp_count
+
+
+cdef bint is_unshared_copy(PyObject *value, PyObject *original) noexcept:
+    """Whether ``value`` is what ``copy(original)`` would return, and each of its containers has only one reference.
+
+    ``copy`` shares keys and scalars with the original, so they are compared by identity. That tells 1 from 1.0 and True.
+    """
+    cdef Py_ssize_t index, position = 0, original_position = 0
+    cdef PyObject *key
+    cdef PyObject *item
+    cdef PyObject *original_key
+    cdef PyObject *original_item
+    if PyDict_Check(original):
+        if not PyDict_CheckExact(value) or Py_REFCNT(value) != 1 or PyDict_GET_SIZE(value) != PyDict_GET_SIZE(original):
+            return False
+        for index in range(PyDict_GET_SIZE(value)):
+            PyDict_Next(value, &position, &key, &item)
+            PyDict_Next(original, &original_position, &original_key, &original_item)
+            if key != original_key or not is_unshared_copy(item, original_item):
+                return False
+        return True
+    if PyList_Check(original):
+        if not PyList_CheckExact(value) or Py_REFCNT(value) != 1 or Py_SIZE(value) != Py_SIZE(original):
+            return False
+        for index in range(Py_SIZE(value)):
+            if not is_unshared_copy(PyList_GET_ITEM(<object> value, index), PyList_GET_ITEM(<object> original, index)):
+                return False
+        return True
+    return value == original
+
+
+cdef Copy recyclable_copy(original):
+    cdef Copy made = Copy.__new__(Copy)
+    made.original = original
+    if uses_dict_versions:
+        made.containers = []
+        made.record(collect(copy(original), made.containers))
+    else:
+        made.containers = [copy(original)]
+    return made
+
+
+cdef object new_copy(original, bint is_recyclable):
+    """Return a ``Copy`` or a plain copy, and start no garbage collection.
+
+    A collection would free nothing, and those during a long list cost twice as much as the copying. No Python code runs here, so not even
+    another thread sees that the collector is off.
+    """
+    cdef bint was_enabled = PyGC_Disable()
+    try:
+        return recyclable_copy(original) if is_recyclable else copy(original)
+    finally:
+        if was_enabled:
+            PyGC_Enable()
+
+
+cdef object copy_at(list kept, Py_ssize_t index, original):
+    """Return a copy of ``original``, which is read in the place ``kept[index]``."""
+    cdef Copy last = <Copy> kept[index] if type(kept[index]) is Copy else None
+    if last is not None and last.original is original:
+        if last.is_like_new():
+            return last.containers[0]
+        if last.previous is not None and last.previous.is_like_new():
+            return last.previous.containers[0]
+        last.previous = None
+    elif kept[index] is not original or not isinstance(original, dict):
+        kept[index] = original
+        return new_copy(original, is_recyclable=False)
+    cdef Copy made = new_copy(original, is_recyclable=True)
+    made.previous = last
+    value = made.containers[0]
+    kept[index] = made
+    return value
+
+
+cdef int replace_by_copies(list kept, list originals) except -1:
+    """Replace each item of ``originals`` by its copy. ``kept`` has a place for each."""
+    cdef Py_ssize_t index
+    cdef Py_ssize_t count = len(originals)
+    for index in range(min(LOAD_DISTANCE, count)):
+        load(kept[index])
+    for index in range(count):
+        if index + LOAD_DISTANCE < count:
+            load(kept[index + LOAD_DISTANCE])
+        originals[index] = copy_at(kept, index, originals[index])
+    return 0
+
+
+cdef inline void load(place) noexcept:
+    if type(place) is Copy:
+        (<Copy> place).load()
+
+
+cdef inline PyObject *original_in(place) noexcept:
+    return <PyObject *> (<Copy> place).original if type(place) is Copy else <PyObject *> place
+
+
+cdef list aligned(list kept, list originals):
+    """Return the places for ``originals``: what ``kept`` has for each, or None."""
+    cdef dict by_original = {<uintptr_t> original_in(place): place for place in kept}
+    return [by_original.get(<uintptr_t> <PyObject *> original) for original in originals]
+
+
+@cython.final
+cdef class ListRecycler:
+    """Copies the results of queries. It keeps up to two copies of each object in the last results of ``QUERIES_MAX`` queries."""
+
+    cdef dict kept_by_query  # the least recently read comes first
+
+    def __cinit__(self):
+        self.kept_by_query = {}
+
+    def copies(self, originals, resource, namespace, selector):
+        """Return a list with a copy of each object, which must never change. The other arguments only recognize a repeated query."""
+        cdef str query = f"{resource} {namespace} {selector}"
+        cdef list objects = list(originals)
+        cdef list kept = aligned(self.kept_by_query.pop(query, []), objects)
+        replace_by_copies(kept, objects)
+        if len(kept) >= LIST_LENGTH_MIN:
+            evict_if_full(self.kept_by_query, QUERIES_MAX)
+            self.kept_by_query[query] = kept
+        return objects
+
+
+def use_dict_versions(bint is_wanted):
+    """For tests: choose how later copies are checked. Return whether it is by versions, which this Python may lack."""
+    global uses_dict_versions
+    uses_dict_versions = is_wanted and HAS_DICT_VERSIONS
+    return uses_dict_versions
