@@ -179,7 +179,7 @@ class ObjectsMixin:
         else:
             self._catch_up.note_written()
         self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
-        if verb == "list" and resource.name in self.parts.apiserver.registry.by_name:  # an aggregated API may change its objects in place
+        if verb == "list" and resource.name in self.parts.apiserver.registry.by_name:  # an aggregated API may answer with any JSON
             selector = request.options.get("labelSelector", "")
             return {"items": self._kubesim_recycler.copies(result["items"], resource.name, namespace, selector)}
         return copy(result)

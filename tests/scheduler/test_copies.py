@@ -1,6 +1,5 @@
 """What an engine hands out behaves like a new deep copy, though it recycles the copies that nothing uses."""
 
-import sys
 import tracemalloc
 from copy import deepcopy
 from random import Random
@@ -58,7 +57,6 @@ def test_a_read_shares_nothing_with_the_engine_or_an_earlier_read(seed):
         del held[: random.randrange(4)]
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 14), reason="dicts have no versions")
 def test_repeated_reads_make_no_new_copies():
     def peak_bytes(read):
         tracemalloc.start()

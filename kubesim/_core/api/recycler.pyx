@@ -2,7 +2,7 @@
 
 A copy is handed out again if nothing else refers to any of its dicts and lists, and none of these has changed. ``zip`` recycles its tuples
 by the same rule. Up to Python 3.13, the test takes a few comparisons for each container, since CPython gives a dict a new version at each
-change. Python 3.14 has no such version, so there the copy is compared with its original.
+change. Python 3.14 has no such version, so there each key and value must still be the original's.
 
 A reader has a list called ``kept``, with a *place* for each object that it reads. A place tells what was last read there: None, an object
 that was read once, or the ``Copy`` of one that was read again.
@@ -36,13 +36,9 @@ cdef extern from "Python.h":
     bint HAS_DICT_VERSIONS
     uint64_t dict_version(PyObject *dict)
     Py_ssize_t Py_REFCNT(PyObject *value)
-    Py_ssize_t Py_SIZE(PyObject *value)
-    bint PyDict_Check(PyObject *value)
     bint PyDict_CheckExact(PyObject *value)
     Py_ssize_t PyDict_GET_SIZE(PyObject *dict)
     bint PyDict_Next(PyObject *dict, Py_ssize_t *position, PyObject **key, PyObject **value)
-    bint PyList_Check(PyObject *value)
-    bint PyList_CheckExact(PyObject *value)
     bint PyGC_Disable()
     bint PyGC_Enable()
     void prefetch "__builtin_prefetch"(const void *address) noexcept
@@ -60,10 +56,12 @@ cdef class Copy:
     """One copy of ``original``, with a record of how it was made."""
 
     cdef object original
-    cdef list containers  # its dicts and lists, the outermost first; without ``stamps``, only that one
-    # For each container in turn: a dict's version, or a list's length and the addresses of its items. ``original`` and ``containers``
-    # keep these items alive, so no other object can get such an address. NULL if the versions of dicts are not used.
+    cdef list containers  # its dicts and lists, the outermost first
+    # For each container in turn: a dict's version, or else its length and the addresses of its keys and values; a list's length and the
+    # addresses of its items. ``original``, ``containers`` and ``scalars`` keep these alive, so no other object can get such an address.
     cdef uint64_t *stamps
+    # None if the stamps have versions. Otherwise the scalars in its dicts, since the original's resourceVersion may get an equal string.
+    cdef list scalars
     cdef Copy previous  # a loop often still holds the last result while it reads the next, so two copies take turns
 
     def __dealloc__(self):
@@ -78,16 +76,20 @@ cdef class Copy:
 
     cdef bint is_like_new(self) noexcept:
         cdef const uint64_t *stamp = self.stamps
+        cdef bint has_versions = self.scalars is None
         cdef PyObject *container
         cdef Py_ssize_t index, position
-        if stamp == NULL:
-            return is_unshared_copy(PyList_GET_ITEM(self.containers, 0), <PyObject *> self.original)
         for index in range(PyList_GET_SIZE(self.containers)):
             container = PyList_GET_ITEM(self.containers, index)
             if Py_REFCNT(container) != (2 if index else 1):  # ``containers``, and its parent
                 return False
             if PyDict_CheckExact(container):
-                if stamp[0] != dict_version(container):
+                if has_versions:
+                    if stamp[0] != dict_version(container):
+                        return False
+                elif has_entries(container, stamp):
+                    stamp += 2 * stamp[0]
+                else:
                     return False
             elif stamp[0] != <uint64_t> PyList_GET_SIZE(<object> container):
                 return False
@@ -105,69 +107,62 @@ cdef class Copy:
             raise MemoryError
         self.stamps = stamp
         for container in self.containers:
-            if type(container) is dict:
-                stamp[0] = dict_version(<PyObject *> container)
-            else:
+            if type(container) is list:
                 stamp[0] = len(container)
                 for item in <list> container:
                     stamp += 1
                     stamp[0] = <uintptr_t> <PyObject *> item
+            elif self.scalars is None:
+                stamp[0] = dict_version(<PyObject *> container)
+            else:
+                stamp[0] = len(container)
+                for key, item in (<dict> container).items():
+                    stamp[1] = <uintptr_t> <PyObject *> key
+                    stamp[2] = <uintptr_t> <PyObject *> item
+                    stamp += 2
+                    if type(item) is not dict and type(item) is not list:
+                        self.scalars.append(item)
             stamp += 1
         return 0
 
+    cdef Py_ssize_t collect(self, value) except -1:
+        """Append the dicts and lists of a value to ``containers``, and return how many stamps they need."""
+        cdef Py_ssize_t stamp_count = 1
+        if type(value) is not dict and type(value) is not list:
+            return 0
+        self.containers.append(value)
+        if type(value) is dict:
+            if self.scalars is not None:
+                stamp_count += 2 * len(value)
+            for item in (<dict> value).values():
+                stamp_count += self.collect(item)
+        else:
+            for item in <list> value:
+                stamp_count += 1 + self.collect(item)
+        return stamp_count
 
-cdef Py_ssize_t collect(value, list containers) except -1:
-    """Append the dicts and lists of a value to ``containers``, and return how many stamps they need."""
-    cdef Py_ssize_t stamp_count = 1
-    if type(value) is not dict and type(value) is not list:
-        return 0
-    containers.append(value)
-    if type(value) is dict:
-        for item in (<dict> value).values():
-            stamp_count += collect(item, containers)
-    else:
-        for item in <list> value:
-            stamp_count += 1 + collect(item, containers)
-    return stamp_count
 
-
-cdef bint is_unshared_copy(PyObject *value, PyObject *original) noexcept:
-    """Whether ``value`` is what ``copy(original)`` would return, and each of its containers has only one reference.
-
-    ``copy`` shares keys and scalars with the original, so they are compared by identity. That tells 1 from 1.0 and True.
-    """
-    cdef Py_ssize_t index, position = 0, original_position = 0
+cdef inline bint has_entries(PyObject *container, const uint64_t *stamps) noexcept:
+    """Whether a dict has the recorded keys and values, in order. Their addresses tell 1 from 1.0 and True, and 0.0 from -0.0."""
+    cdef Py_ssize_t index
+    cdef Py_ssize_t position = 0
     cdef PyObject *key
     cdef PyObject *item
-    cdef PyObject *original_key
-    cdef PyObject *original_item
-    if PyDict_Check(original):
-        if not PyDict_CheckExact(value) or Py_REFCNT(value) != 1 or PyDict_GET_SIZE(value) != PyDict_GET_SIZE(original):
+    if stamps[0] != <uint64_t> PyDict_GET_SIZE(container):
+        return False
+    for index in range(PyDict_GET_SIZE(container)):
+        PyDict_Next(container, &position, &key, &item)
+        if stamps[2 * index + 1] != <uintptr_t> key or stamps[2 * index + 2] != <uintptr_t> item:
             return False
-        for index in range(PyDict_GET_SIZE(value)):
-            PyDict_Next(value, &position, &key, &item)
-            PyDict_Next(original, &original_position, &original_key, &original_item)
-            if key != original_key or not is_unshared_copy(item, original_item):
-                return False
-        return True
-    if PyList_Check(original):
-        if not PyList_CheckExact(value) or Py_REFCNT(value) != 1 or Py_SIZE(value) != Py_SIZE(original):
-            return False
-        for index in range(Py_SIZE(value)):
-            if not is_unshared_copy(PyList_GET_ITEM(<object> value, index), PyList_GET_ITEM(<object> original, index)):
-                return False
-        return True
-    return value == original
+    return True
 
 
 cdef Copy recyclable_copy(original):
     cdef Copy made = Copy.__new__(Copy)
     made.original = original
-    if uses_dict_versions:
-        made.containers = []
-        made.record(collect(copy(original), made.containers))
-    else:
-        made.containers = [copy(original)]
+    made.containers = []
+    made.scalars = None if uses_dict_versions else []
+    made.record(made.collect(copy(original)))
     return made
 
 
@@ -226,10 +221,25 @@ cdef inline PyObject *original_in(place) noexcept:
     return <PyObject *> (<Copy> place).original if type(place) is Copy else <PyObject *> place
 
 
+cdef inline bint is_place_of(place, original) noexcept:
+    return original_in(place) == <PyObject *> original
+
+
 cdef list aligned(list kept, list originals):
     """Return the places for ``originals``: what ``kept`` has for each, or None."""
-    cdef dict by_original = {<uintptr_t> original_in(place): place for place in kept}
-    return [by_original.get(<uintptr_t> <PyObject *> original) for original in originals]
+    cdef Py_ssize_t shorter = min(len(kept), len(originals))
+    # Often only a few neighbours have changed, so the places before and after them need no lookup.
+    cdef Py_ssize_t start = 0
+    while start < shorter and is_place_of(kept[start], originals[start]):
+        start += 1
+    cdef Py_ssize_t kept_end = len(kept)
+    cdef Py_ssize_t end = len(originals)
+    while min(kept_end, end) > start and is_place_of(kept[kept_end - 1], originals[end - 1]):
+        kept_end -= 1
+        end -= 1
+    cdef dict by_original = {<uintptr_t> original_in(place): place for place in kept[start:kept_end]}
+    cdef list between = [by_original.get(<uintptr_t> <PyObject *> original) for original in originals[start:end]]
+    return kept[:start] + between + kept[kept_end:]
 
 
 @cython.final
