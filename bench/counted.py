@@ -18,6 +18,7 @@ from unittest.mock import patch
 import kubesim
 from bench.cluster.workloads import measure
 from bench.etcd import job_queue, quorum
+from bench.growth import monitoring
 from kubesim.etcd import Key, Put
 from kubesim.studies.replay.synthetic import generate_trace
 from kubesim.testing import builders
@@ -90,6 +91,7 @@ COUNTED: dict[str, Callable[[float], float]] = {
     "jobs": partial(scaled_down, "backlog", 0.25),
     "mixed-jobs": partial(scaled_down, "backlog-mixed", 0.25),
     "small-clusters": partial(scaled_down, "simulated-new", 0.1),
+    "monitoring": monitoring.loop_seconds,
     "engine": partial(scaled_down, "engine-apps", 0.2),
     "engine-reads": engine_reads,
     "replay": replay,

@@ -20,6 +20,7 @@ from kubesim.scheduler import Plugin, ScalarPlugin, Scope
 from kubesim.testing import builders
 
 Amounts = tuple[int, int]  # millicores and bytes
+Loop = Callable[[list[Amounts], list[Amounts], list[int]], list[int]]
 MEBIBYTE = 2**20
 NODE_SIZES = [(1000 * cores, gibibytes * 2**30) for cores, gibibytes in ((16, 64), (32, 128), (64, 256), (32, 64))]
 NODE_COUNT = 500
@@ -83,6 +84,38 @@ def python_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int]
     return best_scores
 
 
+class PlainNode:
+    """What ``score_node`` reads of a node, in two dicts."""
+
+    def __init__(self, cpu: int, memory: int) -> None:
+        self.sizes = {"cpu": cpu, "memory": memory, "pods": PODS_MAX}
+        self.left = dict(self.sizes)
+
+    def allocatable(self, resource: str) -> int:
+        return self.sizes[resource]
+
+    def free(self, resource: str) -> int:
+        return self.left[resource]
+
+
+def calling_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int]) -> list[int]:
+    """Do what ``python_loop`` does, but get each score from the plugin's own ``score_node``."""
+    score_node = ScalarBestFit.__new__(ScalarBestFit).score_node  # it reads no attribute, so the plugin needs no engine
+    nodes = [PlainNode(*size) for size in sizes]
+    best_scores = []
+    for (cpu, memory), row in zip(requests, chosen):
+        pod = {"spec": {"containers": [{"resources": {"requests": {"cpu": f"{cpu}m", "memory": str(memory)}}}]}}
+        scores = [
+            score_node(pod, node) if node.left["cpu"] >= cpu and node.left["memory"] >= memory and node.left["pods"] else -1
+            for node in nodes
+        ]
+        best_scores.append(max(scores))
+        assert scores[row] == best_scores[-1]
+        for resource, amount in (("cpu", cpu), ("memory", memory), ("pods", 1)):
+            nodes[row].left[resource] -= amount
+    return best_scores
+
+
 def numpy_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int]) -> list[int]:
     """Do what ``python_loop`` does, in numpy."""
     cpu_N, memory_N = np.array(sizes).T.copy()
@@ -103,15 +136,17 @@ def numpy_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int])
     return best_scores
 
 
-# The name of a row of the results -> the plugin, the loop, and the number of Pods.
-CASES = {
-    "Best fit as a `ScalarPlugin`": (ScalarBestFit, python_loop, 300),
-    "Best fit as a numpy `Plugin`": (NumpyBestFit, numpy_loop, 3000),
+SAME_RULE = "Plain loop with that rule"
+SAME_FUNCTION = "Plain loop that calls the same function"
+# The name of a workload -> the plugin, its loops by their names, and the number of Pods.
+CASES: dict[str, tuple[type[Plugin], dict[str, Loop], int]] = {
+    "Best fit as a `ScalarPlugin`": (ScalarBestFit, {SAME_RULE: python_loop, SAME_FUNCTION: calling_loop}, 300),
+    "Best fit as a numpy `Plugin`": (NumpyBestFit, {SAME_RULE: numpy_loop}, 3000),
 }
 
 
-def seconds_per_pod(plugin: type[Plugin], loop: Callable[..., list[int]], pod_count: int, rounds: int) -> tuple[Seconds, Seconds]:
-    """Return each round's CPU seconds per Pod, for the engine and for the loop."""
+def seconds_per_pod(plugin: type[Plugin], loops: dict[str, Loop], pod_count: int, rounds: int) -> dict[str, list[float]]:
+    """Return each round's CPU seconds per Pod, for the "engine" and for each loop."""
     draw = Random(1).randint
     sizes = [NODE_SIZES[number % len(NODE_SIZES)] for number in range(NODE_COUNT)]
     requests = [(100 * draw(1, 40), 128 * MEBIBYTE * draw(1, 64)) for _ in range(pod_count)]  # 2,560 shapes, so few results are shared
@@ -127,17 +162,18 @@ def seconds_per_pod(plugin: type[Plugin], loop: Callable[..., list[int]], pod_co
         chosen[:] = [int(decision.node_name) for decision in decisions]
         return seconds / pod_count
 
-    def in_loop() -> float:
+    def in_loop(loop: Loop) -> float:
         return timed_call(partial(loop, sizes, requests, chosen))[1] / pod_count
 
-    times = alternate({"engine": in_engine, "loop": in_loop}, rounds)
-    return times["engine"], times["loop"]
+    return alternate({"engine": in_engine, **{peer: partial(in_loop, loop) for peer, loop in loops.items()}}, rounds)
 
 
-def measure(rounds: int, scale: float = 1) -> Iterator[tuple[str, Seconds, Seconds]]:
-    """Yield the name of each row, with the times of the engine and of the loop."""
-    for name, (plugin, loop, pod_count) in CASES.items():
-        yield f"{name}: one Pod on {NODE_COUNT} nodes", *seconds_per_pod(plugin, loop, max(round(pod_count * scale), 1), rounds)
+def measure(rounds: int, scale: float = 1) -> Iterator[tuple[str, Seconds, str, Seconds]]:
+    """Yield the workload of each row, the engine's times, the name of a loop, and its times."""
+    for name, (plugin, loops, pod_count) in CASES.items():
+        times = seconds_per_pod(plugin, loops, max(round(pod_count * scale), 1), rounds)
+        for peer in loops:
+            yield f"{name}: one Pod on {NODE_COUNT} nodes", times["engine"], peer, times[peer]
 
 
 @click.command()
@@ -149,7 +185,7 @@ def main(rounds: int, scale: float) -> None:
     Example: python -m bench plugins --rounds 3
     """
     rows = [
-        [name, *(figure(seconds * 1e6) for seconds in median_round(ours, theirs)), ratio_text(ours, theirs)]
-        for name, ours, theirs in measure(rounds, scale)
+        [name, peer, *(figure(seconds * 1e6) for seconds in median_round(ours, theirs)), ratio_text(ours, theirs)]
+        for name, ours, peer, theirs in measure(rounds, scale)
     ]
-    click.echo(markdown(("workload", "kubesim µs", "plain loop µs", "ratio (range)"), rows))
+    click.echo(markdown(("workload", "peer", "kubesim µs", "peer's µs", "ratio (range)"), rows))

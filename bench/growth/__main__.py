@@ -28,6 +28,7 @@ import click
 from bench.growth.bulk import BULK_WORDS, judge_bulk
 from bench.growth.loads import CHEAP_FEATURES, EVENTS, FEATURES, QUEUE, SHAPES, Load, draws, events_of
 from bench.growth.mixes import MIX_WORDS, judge_mixes
+from bench.growth.monitoring import judge_monitoring
 from bench.growth.nodes import NODES_WORDS, judge_queues
 from bench.growth.pairs import PAIRS_WORDS, judge_pairs
 from bench.growth.queue import QueueLoad
@@ -42,6 +43,7 @@ CONFIRMATION_FACTORS = (2, 4)
 REPLAYS = {"mixes": (judge_mixes, MIX_WORDS), "nodes": (judge_queues, NODES_WORDS), "pairs": (judge_pairs, PAIRS_WORDS)}
 REPLAYS["bulk"] = (judge_bulk, BULK_WORDS)
 REPLAYS["store"] = (judge_store, [])
+REPLAYS["monitoring"] = (judge_monitoring, [])
 WORDS = {"Shapes": [*SHAPES, *REPLAYS], "Features": FEATURES, "Events": EVENTS}
 WORDS |= {f"After {shape}": words for shape, (_, words) in REPLAYS.items() if words}
 # The functions whose growth ends at a larger size. README.md says where.
@@ -250,6 +252,8 @@ def main(words: tuple[str, ...], seed: int, draw_count: int, pods: int | None, i
     The shape "bulk" creates, changes and deletes 1,200 and 5,000 objects of each kind: python -m bench growth bulk claims
 
     The shape "store" times a job queue on Store at two sizes, and --pods then counts jobs: python -m bench growth store
+
+    The shape "monitoring" times a loop that lists its Pods in each step: python -m bench growth monitoring
 
     The shape "nodes" times the batch queues on 400 and 4,000 nodes: python -m bench growth nodes long srtf
 

@@ -97,8 +97,8 @@ def scheduling_rows(scale: float) -> Iterator[Row]:
             theirs = [run[key] for run in runs[peer]]
             yield compared("The scheduler alone: one Pod on 5,000 nodes", ours, f"{peer}: {clock}", theirs)
 
-    for workload, with_plugin, in_loop in plugins.measure(SHORT_ROUNDS):
-        yield compared(workload, with_plugin, "Plain loop with that rule", in_loop)
+    for workload, with_plugin, loop, in_loop in plugins.measure(SHORT_ROUNDS):
+        yield compared(workload, with_plugin, loop, in_loop)
 
 
 def testing_rows(scale: float) -> Iterator[Row]:
