@@ -14,6 +14,7 @@ cimport cython
 from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from cpython.object cimport PyObject
+from cpython.sequence cimport PySequence_Fast_ITEMS
 from libc.stdint cimport uint64_t, uintptr_t
 
 from kubesim._core.api.memo import evict_if_full
@@ -69,20 +70,23 @@ cdef class Copy:
 
     cdef void load(self) noexcept:
         """Begin to load what ``is_like_new`` reads. In a long list, each container would be a cache miss."""
-        cdef Py_ssize_t index
+        cdef PyObject **containers = PySequence_Fast_ITEMS(self.containers)
+        cdef PyObject *container
         prefetch(self.stamps)
-        for index in range(PyList_GET_SIZE(self.containers)):
-            prefetch(PyList_GET_ITEM(self.containers, index))
+        for container in containers[: PyList_GET_SIZE(self.containers)]:
+            prefetch(container)
 
     cdef bint is_like_new(self) noexcept:
         cdef const uint64_t *stamp = self.stamps
         cdef bint has_versions = self.scalars is None
+        cdef PyObject **containers = PySequence_Fast_ITEMS(self.containers)
         cdef PyObject *container
-        cdef Py_ssize_t index, position
-        for index in range(PyList_GET_SIZE(self.containers)):
-            container = PyList_GET_ITEM(self.containers, index)
-            if Py_REFCNT(container) != (2 if index else 1):  # ``containers``, and its parent
+        cdef Py_ssize_t position
+        cdef Py_ssize_t reference_count = 1  # only ``containers`` refers to the outermost
+        for container in containers[: PyList_GET_SIZE(self.containers)]:
+            if Py_REFCNT(container) != reference_count:
                 return False
+            reference_count = 2  # each other one also has its parent
             if PyDict_CheckExact(container):
                 if has_versions:
                     if stamp[0] != dict_version(container):
