@@ -7,6 +7,7 @@ the unit of bare numbers, from the header and from the range of the whole column
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from kubesim.errors import warn_caller
 from kubesim.kernel.time import SECOND
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces.csv_rows import Row, decimal_mark
@@ -42,7 +43,7 @@ def read_times_ns(grid: Grid, columns: Sequence[int]) -> list[int]:
     title = " ".join(grid.header[column] for column in columns)
     parts = [_with_iso_dates(list(grid.columns[column].texts())) for column in columns]
     texts = [_with_24_hour_time(" ".join(cells)) for cells in zip(*parts)]
-    unit = _infer_unit(title, list(cell_rows(grid, title, texts)))
+    unit = _infer_unit(title, list(cell_rows(grid, title, texts)), grid.is_from_program)
     times_ns = [trace_cells.time_ns(row, CELL) or 0 for row in cell_rows(grid, title, texts, unit)]
     # Dates and Unix timestamps count from the earliest one. Small numbers are times since the start already.
     first_ns = min(times_ns) if min(times_ns) >= EPOCH_MIN_NS else 0
@@ -87,7 +88,7 @@ def _with_24_hour_time(text: str) -> str:
     return f"{date} {hours:02}:{minute}{second}" if date else f"{hours:02}:{minute}{second or ':00'}"
 
 
-def _infer_unit(title: str, rows: Sequence[Row]) -> str:
+def _infer_unit(title: str, rows: Sequence[Row], is_from_program: bool) -> str:
     """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds.
 
     A header that says seconds is overruled if the numbers are as large as Unix timestamps in milliseconds or a finer unit.
@@ -97,8 +98,12 @@ def _infer_unit(title: str, rows: Sequence[Row]) -> str:
     if not numbers or header_unit not in ("", "s"):
         return header_unit
     are_serial_days = SERIAL_DAYS[0] <= min(numbers) and max(numbers) <= SERIAL_DAYS[1]
-    look_like_dates = "date" in _words(title) or any(number % 1 for number in numbers)  # a fraction would be the time of day
+    is_named_date = "date" in _words(title)
+    look_like_dates = is_named_date or any(number % 1 for number in numbers)  # a fraction would be the time of day
     if not header_unit and are_serial_days and look_like_dates:
         # The numbers could be dates, days or seconds, so ask for real dates or for a unit in the header.
-        raise rows[0].error(CELL, expected="a date, or the header days or seconds: this may be a spreadsheet's number for a date")
+        if is_named_date or not is_from_program:
+            raise rows[0].error(CELL, expected="a date, or the header days or seconds: this may be a spreadsheet's number for a date")
+        doubt = "although they may be a spreadsheet's day numbers; name the column days or seconds"
+        warn_caller(f"{rows[0].location}: the times are read as seconds, {doubt}")
     return unix_time_unit(float(min(numbers))) or "s"

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
+from math import isfinite
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -19,7 +20,7 @@ ROWS_MAX = 30_000_000
 EMPTY = frozenset(("", "-", "–", "—", "na", "n/a", "nan", "nat", "<na>", "null", "none"))
 OPTIONAL_FIELDS = ("name", "priority", "gpu_model", "labels", "time_limit")  # other tables often mean something else by these
 # A plain number with a decimal point, such as -12, .5 or 1.5e-3.
-_NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,2})?")
+_NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,3})?")
 # A number with thousands separators, such as 1,234,567.8. Group 1 is the separator, and the decimal mark must differ from it.
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}([.,' \xa0\u202f’])\d{3}(\1\d{3})*((?!\1)[.,]\d+)?")
 _AMBIGUOUS = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")  # such as 1,234: the mark may be a decimal mark or a thousands separator
@@ -63,7 +64,7 @@ class Row:
         elif grouped := _GROUPED.fullmatch(text):
             text = text.replace(grouped[1], "")
         text = text.replace(",", ".")
-        return Decimal(text) if _NUMBER.fullmatch(text) else None
+        return Decimal(text) if _NUMBER.fullmatch(text) and isfinite(float(text)) else None
 
 
 def decimal_mark(cells: Iterable[str]) -> str:

@@ -19,7 +19,7 @@ from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext, size_text
-from kubesim.workload.traces.tables import JOINER, Frame, SkippedRows, combinations, values
+from kubesim.workload.traces.tables import JOINER, Frame, SkippedRows, Warn, combinations, values
 from kubesim.workload.traces.tables.frame import WORK_FIELDS
 from kubesim.workload.traces.tables.values import MISSING, SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template
@@ -51,7 +51,7 @@ def parse_jobs(frame: Frame, context: ReadContext, first_arrival_ns: int, needs_
     arrival_J = values.times_ns(frame, "arrival")
     frame.require("arrival", arrival_J != MISSING, "the time at which the Pod arrives (remove this row if it holds totals)")
     first_arrival_ns = int(arrival_J.min(initial=first_arrival_ns))
-    _check_arrivals(frame, arrival_J, first_arrival_ns)
+    _check_arrivals(frame, arrival_J, first_arrival_ns, context.warn)
     duration_J = _durations(frame, arrival_J)
     size_J, gang_J = _sizes(frame)
     frame.warn_about_rows(duration_J == NEVER, "no duration, so the Pod never finishes")
@@ -141,20 +141,23 @@ def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] =
                 frame.describe(field, reading.column, f"{reading.unit} of {size_text(field, machine_size)}")
 
 
-def _check_arrivals(frame: Frame, times_J: Any, first_ns: int) -> None:
-    """Raise ValueError for arrivals that are probably not in seconds. ``first_ns`` is the earliest in the whole table so far."""
+def _check_arrivals(frame: Frame, times_J: Any, first_ns: int, warn: Warn) -> None:
+    """Refuse arrivals that are probably not in seconds, or warn of them. ``first_ns`` is the earliest in the whole table so far."""
     origin_ns = origin_of(first_ns)
     if origin_ns >= TIME_NS_MAX:  # even the first arrival is so large that it was clipped
         raise frame.row(0).error("arrival", "seconds; for milliseconds, name the column arrival_ms or map it with a unit")
     frame.require("arrival", times_J <= origin_ns + SPAN_NS_MAX, "a time within 10 years of the start")
-    # Reject times that look like a spreadsheet's dates, which are fractional numbers of days.
+    # A spreadsheet's dates are fractional numbers of days. As seconds, the same numbers are times around noon.
     first_day, last_day = DAY_NUMBERS
     are_in_day_range = first_day <= first_ns // SECOND and times_J.max() // SECOND < last_day
     look_like_days = are_in_day_range and (times_J % MILLISECOND).any()  # some have more than three decimals
     # Only bare numbers can be day numbers. A piece does not decide it, since later arrivals may be outside the range.
     if look_like_days and not frame.unit("arrival") and frame.row(0).number("arrival") is not None:
         frame.require_all_rows("the arrivals may be day numbers")
-        raise frame.row(0).error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
+        remedy = "for seconds, name the column arrival_s"
+        if not frame.is_from_program:
+            raise frame.row(0).error("arrival", f"a timestamp in place of a spreadsheet's day number; {remedy}")
+        warn(f"{frame.location(0)}: the arrivals are read as seconds, although they may be a spreadsheet's day numbers; {remedy}")
 
 
 def _durations(frame: Frame, arrival_J: Any) -> Any:
@@ -167,6 +170,10 @@ def _durations(frame: Frame, arrival_J: Any) -> Any:
         end_J = values.times_ns(frame, "end")
         lacks_start_J = (start_J == MISSING) | (start_J == 0)  # batch systems write 0 for an unknown time
         span_J = end_J - np.where(lacks_start_J, arrival_J, start_J)
+        if frame.as_floats("end") is not None:
+            # Each column of floats is rounded by the size of its largest value, so an end may come out just before an equal start.
+            noise_ns = max(end_J.max(), start_J.max(), arrival_J.max()) // 10 ** (values.FLOAT_DIGITS - 1)
+            span_J = np.where((-noise_ns <= span_J) & (span_J < 0), 0, span_J)
         uses_span_J = (duration_J == MISSING) & (end_J != MISSING)
         frame.require("end", ~uses_span_J | ((span_J >= 0) & (span_J <= SPAN_NS_MAX)), expected)
         duration_J = np.where(uses_span_J, span_J, duration_J)
@@ -177,6 +184,8 @@ def time_limits(frame: Frame) -> Any:
     """Return each job's time limit in ns, or NEVER if it has none."""
     limit_J = values.times_ns(frame, "time_limit")
     frame.require("time_limit", (limit_J == MISSING) | (limit_J >= 0), "0 or more")
+    if "time_limit" in frame and (numbers_J := frame.as_floats("time_limit")) is not None:
+        limit_J = np.where(numbers_J > 0, np.maximum(limit_J, 1), limit_J)  # a tiny limit must not become 0, which means none
     return np.where((limit_J <= 0) | (limit_J > SPAN_NS_MAX), NEVER, limit_J)
 
 

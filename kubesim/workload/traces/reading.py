@@ -22,6 +22,7 @@ What happens to an untidy table, such as one from a spreadsheet:
 - Values that suggest another unit: A warning that names the assumed unit.
 - A totals row, a bad cell, a repeated name, a row with too few or too many cells: An error with its line; exit status 2.
 - ``1,500``, or ``1.500`` in a file with semicolons, when no other number shows the decimal mark: The same.
+- A totals row or day numbers in a program's table, which is any but CSV text; a totals row with an ordinary name: A warning.
 """
 
 import re
@@ -53,7 +54,7 @@ from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_batch, alibaba_spot_2026, common, philly, plain
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
 from kubesim.workload.traces.selection import PAST_LIMIT, Selection, Times, select
-from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, reject_totals_row, set_constants, to_frame, values
+from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, check_totals_row, set_constants, to_frame, values
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
 
@@ -343,7 +344,7 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
         if content.has_columns(header):
             return module.read_nodes(content, ReadContext(warn))
     frame = to_frame(content.grid(trace_rows.NODES.headers()), trace_rows.NODES, warn)
-    reject_totals_row(frame)
+    check_totals_row(frame, warn)
     return trace_rows.nodes_from_frame(frame, warn)
 
 

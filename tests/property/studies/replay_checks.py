@@ -25,7 +25,6 @@ REFUSALS = (
     "offers no decision",
     "episode_jobs is",
     "gets elected with a watch_latency of 1s",
-    "this looks like a totals row",
 )
 READING_OPTIONS = frozenset(("trace_format", "columns", "machine"))  # they need the rows, and not a ``Trace``
 SPEED_RANGES = {None: lambda job: [1], by_owner: lambda job: [2 if job["owner"] == "a" else 0.5], by_neighbours: lambda job: [1 / 3, 1]}

@@ -16,7 +16,7 @@ from kubesim.workload.traces.formats.batch_logs import find_log
 from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs, read_slurm_times, set_time_limits
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import Cells, Content, Frame, Layout, header_key, headers_for, reject_totals_row, values
+from kubesim.workload.traces.tables import Cells, Content, Frame, Layout, check_totals_row, header_key, headers_for, values
 from kubesim.workload.traces.tables.guesses.units import unix_origin
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
@@ -35,7 +35,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     if content.database:
         context.warn(f"{content.name}: reading the table with the most rows, {content.database.largest}")
     for frame in _frames(content, context):
-        reject_totals_row(frame)
+        check_totals_row(frame, context.warn)
         _skip_steps(frame)
         for group in PODS.required:  # where the times are optional, a missing arrival or duration is 0
             if frame.cells.keys().isdisjoint(group):

@@ -18,7 +18,7 @@ from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, SkippedRow
 from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, in_pieces
 from kubesim.workload.traces.tables.headers import set_constants, to_frame
 from kubesim.workload.traces.tables.matching import Layout, headers_for, ignored_headers
-from kubesim.workload.traces.tables.totals import reject_totals_row
+from kubesim.workload.traces.tables.totals import check_totals_row
 
 __all__ = [
     "JOINER",
@@ -34,13 +34,13 @@ __all__ = [
     "Row",
     "SkippedRows",
     "Warn",
+    "check_totals_row",
     "chunked",
     "combinations",
     "header_key",
     "headers_for",
     "ignored_headers",
     "in_pieces",
-    "reject_totals_row",
     "set_constants",
     "text_lines",
     "to_frame",

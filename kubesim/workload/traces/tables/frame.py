@@ -64,6 +64,7 @@ class Frame:
     readings: dict[str, FieldReading] = dataclasses.field(default_factory=dict)  # by field; a dropped field keeps its entry
     is_piece: bool = False  # whether the table has other rows too
     rows_before: int = 0  # in the earlier pieces
+    is_from_program: bool = False  # as for ``Grid``: a guess about spreadsheets then only warns
 
     def __len__(self) -> int:
         return len(self.lines)

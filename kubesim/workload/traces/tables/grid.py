@@ -35,6 +35,8 @@ class Grid(NamedTuple):
     separator: str = ","
     is_piece: bool = False  # whether the table has other rows too
     rows_before: int = 0
+    # No spreadsheet has saved a table in memory, JSON, Parquet or SQLite. A guess about spreadsheets then only warns.
+    is_from_program: bool = False
 
 
 def in_pieces(chunks: Iterable[Any], row_count: Callable[[Any], int], piece_rows: int, source: str) -> Iterator[Piece]:
@@ -89,7 +91,7 @@ def from_memory(table: Any, source: str = "<rows>", piece: Piece = WHOLE_TABLE) 
         if 0 < len(filled_rows) < row_count:
             columns = [column.take(filled_rows) for column in columns]
             lines = lines[filled_rows]
-    return Grid(source, header, 0, columns, lines, is_piece=piece.is_partial, rows_before=piece.rows_before)
+    return Grid(source, header, 0, columns, lines, is_piece=piece.is_partial, rows_before=piece.rows_before, is_from_program=True)
 
 
 def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:

@@ -28,6 +28,7 @@ from kubesim.workload.traces.tables.titled import Found, TitledColumn, titles
 
 # The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.extra_columns``.
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
+TEXT_FIELDS = frozenset(("owner", "namespace", "labels", "node_selector", "gpu_model", "zone", "pool", "taints"))
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 
 
@@ -158,6 +159,7 @@ def _frame_of(grid: Grid, found: Found, has_fixed_units: bool) -> Frame:
         for field in found.keys() & ("start", "end"):  # they are on the same clock as the arrival
             headers[field] = (found[field].title, found[field].unit or found["arrival"].unit)
     frame = Frame(grid.source, grid.lines, cells, headers, is_piece=grid.is_piece, rows_before=grid.rows_before)
+    frame.is_from_program = grid.is_from_program
     frame.readings = {field: column_reading(field, column, frame.unit(field), has_fixed_units) for field, column in found.items()}
     # Semicolons are usual in locales that write 1.234,5, so in such a file a point may separate thousands.
     frame.point_may_group = grid.separator == ";"
@@ -167,7 +169,9 @@ def _frame_of(grid: Grid, found: Found, has_fixed_units: bool) -> Frame:
 
 def _decimal_mark(frame: Frame) -> str:
     """Guess whether the table's numbers use "." or "," as the decimal mark. Return "" if they may use either, and do not show which."""
-    columns = [column for field, column in frame.cells.items() if field not in NAME_FIELDS]
+    # A spreadsheet formats numbers in any column. In a program's table, an owner such as 10.100.200.123 says nothing about the others.
+    text_fields = TEXT_FIELDS.union(NAME_FIELDS) if frame.is_from_program else NAME_FIELDS
+    columns = [column for field, column in frame.cells.items() if field not in text_fields]
     may_use_commas = frame.point_may_group or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
     if not may_use_commas:
         return "."

@@ -189,7 +189,8 @@ class Records:
         for piece in in_pieces(batches or self._batches({}), attrgetter("row_count"), piece_rows, self._name):
             columns = [Cells.concatenated([batch.cells(key) for batch in piece.chunks]) for key in keys.values()]
             numbers = piece.rows_before + 1 + np.arange(sum(batch.row_count for batch in piece.chunks))
-            yield Grid(self._name, list(keys), 0, columns, numbers, is_piece=piece.is_partial, rows_before=piece.rows_before)
+            grid = Grid(self._name, list(keys), 0, columns, numbers, is_piece=piece.is_partial, rows_before=piece.rows_before)
+            yield grid._replace(is_from_program=True)
 
     @cached_property
     def _inner_keys(self) -> dict[str, tuple[str, str]]:

@@ -1,14 +1,23 @@
 """Recognise a spreadsheet's row of totals at the end of a table, if it has no label such as "Total"."""
 
+import re
 from math import isclose
 
 import numpy as np
 
+from kubesim.workload.traces.csv_rows import Row, Warn
 from kubesim.workload.traces.tables.frame import NAME_FIELDS, Frame
+from kubesim.workload.traces.tables.titled import words
+
+_ORDINARY_NAME = re.compile(r"\w[\w.-]*", re.ASCII)
+_TOTALS_WORD = re.compile(r"(?:sub|grand)?tota\w*|s[uo]m(?:m?[ae]|mary)?|gesamt\w*|(?:over)?all")
 
 
-def reject_totals_row(frame: Frame) -> None:
-    """Raise ValueError if the last row is an unlabelled totals row, in which each number is the sum of the cells above it."""
+def check_totals_row(frame: Frame, warn: Warn) -> None:
+    """Raise ValueError if each number of the last row is the sum of the cells above it.
+
+    Data can be like that too, as nodes of 4, 4, 8 and 16 CPUs are. So for a program's table, or a row with an ordinary name, only warn.
+    """
     last = frame.row(len(frame) - 1)
     # The non-zero numbers of the last row, by field.
     totals = {field: float(total) for field in last.cells if field not in NAME_FIELDS and (total := last.number(field))}
@@ -21,7 +30,18 @@ def reject_totals_row(frame: Frame) -> None:
         frame.require_all_rows("a row may hold totals")
     # A table of up to three rows is never rejected, since its last row may well be the sum of the others.
     if len(frame) > 3 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):
-        raise ValueError(f"{last.location}: this looks like a totals row, since each number is the sum of its column; remove it")
+        if not (frame.is_from_program or _has_ordinary_name(frame, last)):
+            raise ValueError(f"{last.location}: this looks like a totals row, since each number is the sum of its column; remove it")
+        warn(f"{last.location}: this row is read like any other, although each number is the sum of its column; remove it if it has totals")
+
+
+def _has_ordinary_name(frame: Frame, last: Row) -> bool:
+    """Whether the last row has a name that is no label such as "All", and no sum of the numbers that serve as the other names."""
+    name = last.cells.get("name", "")
+    if not _ORDINARY_NAME.fullmatch(name) or any(map(_TOTALS_WORD.fullmatch, words(name))):
+        return False
+    numbers = frame.as_floats("name")
+    return numbers is None or not isclose(np.nansum(numbers), 2 * numbers[-1])
 
 
 def _sum(frame: Frame, field: str) -> float:
