@@ -1,6 +1,8 @@
 """Parse YAML or JSON text into ``Document`` objects, which pair a decoded value with line numbers for error messages.
 
 Input that starts with ``{`` is tried as a stream of JSON values first. Everything else is YAML (``yaml_documents.py``).
+JSON is no subset of the YAML that is read here, which refuses a character that is escaped as a pair of surrogates. So input that starts
+with ``[`` is tried as JSON too, but second, since only YAML gives line numbers.
 """
 
 import json
@@ -62,7 +64,10 @@ def read_documents(text: str) -> Iterator[Document]:
     if len(text) > BYTES_MAX:
         raise TextError(f"the text has {len(text)} characters; expected at most {BYTES_MAX}")
     text = text.removeprefix("\ufeff")
-    if not text.startswith("{", _skip_space(text, 0)):
+    start = _skip_space(text, 0)
+    if text.startswith("[", start):
+        return _read_list(text)
+    if not text.startswith("{", start):
         return _read_yaml(text)
     try:
         return iter(list(_read_json(text)))
@@ -71,6 +76,16 @@ def read_documents(text: str) -> Iterator[Document]:
             return iter(list(_read_yaml(text)))
         except TextError as not_yaml:  # report the error of the parser that got further
             raise max(not_json, not_yaml, key=lambda error: (error.line, error.column)) from None
+
+
+def _read_list(text: str) -> Iterator[Document]:
+    try:
+        return iter(list(_read_yaml(text)))
+    except TextError as not_yaml:
+        try:
+            return iter([Document(1, json.loads(text))])
+        except (ValueError, RecursionError):
+            raise not_yaml from None
 
 
 def _read_yaml(text: str) -> Iterator[Document]:

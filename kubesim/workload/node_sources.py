@@ -139,10 +139,15 @@ def _form_of(item: Item) -> str:
         return "objects"
     if any(SIZE_HEADER.match(str(key)) for key in value):
         return "rows"
-    if not value.keys().isdisjoint(("pools", "price", "allocatable")):
+    if not value.keys().isdisjoint(("pools", "allocatable")):
+        return "pools"
+    if any(SIZE_HEADER.search(str(key)) for key in value):  # such as total_cpu, for which the reader of tables has the advice
+        return "rows"
+    if "price" in value:
         return "pools"
     if value.keys().isdisjoint(GROUP.fields):
-        raise ManifestError([item.problem(str(next(iter(value), "")), f"unknown form of nodes; expected {EXPECTED_FORMS}")])
+        keys = ", ".join(map(str, value)) or "none"
+        raise ManifestError([item.problem("", f"unknown form of nodes, with the keys {keys:.200}; expected {EXPECTED_FORMS}")])
     return "objects"
 
 

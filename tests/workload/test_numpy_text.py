@@ -47,3 +47,15 @@ def test_a_short_row_is_refused(rows, tmp_path):
 def test_a_table_of_nodes_may_have_such_a_header(tmp_path):
     np.savetxt(tmp_path / "nodes.txt", [[8, 32, 2]], header="cpu memory_gib count")
     assert make_nodes(tmp_path / "nodes.txt") == make_nodes({"cpu": [8], "memory_gib": [32], "count": [2]})
+
+
+@pytest.mark.parametrize("name", ["nodes.txt", "nodes.csv", "nodes"])
+@pytest.mark.parametrize("saving", [{}, {"fmt": "%d"}, {"fmt": "%6.1f"}, {"fmt": "%d", "comments": ""}, {"footer": "that is all"}])
+def test_a_table_of_nodes_may_have_only_two_columns(name, saving, tmp_path):
+    np.savetxt(tmp_path / name, [[16, 128], [8, 256]], header="cpu memory_gib", **saving)
+    assert make_nodes(tmp_path / name) == make_nodes({"cpu": [16, 8], "memory_gib": [128, 256]})
+
+
+def test_a_single_column_may_have_spaces_in_its_title_and_its_numbers(tmp_path):
+    (tmp_path / "jobs.txt").write_text("Memory (MiB)\n1 024\n")
+    assert read_trace(tmp_path / "jobs.txt", needs_times=False).requests_PR.tolist() == [[0, 2**30]]

@@ -25,6 +25,7 @@ SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles may precede it
 # A cell that is a value and no title: a number, a date, a clock time, or a duration such as 90s.
 _VALUE = re.compile(r"-?\d[\d.:/ TZ+-]*[smh]?")
+_TWO_AMOUNTS = re.compile(r" *\d[\w.+-]* +\d[\w.+-]* *")
 
 
 class _Line(NamedTuple):
@@ -38,6 +39,12 @@ class _Line(NamedTuple):
 def header_key(header: str) -> str:
     """Normalise a header for comparison, by removing its case and punctuation."""
     return re.sub(r"[\W_]+", "", header.lower())
+
+
+def _header_keys(line: str, separator: str) -> set[str]:
+    """Return the ``header_key`` of all cells of a line at once."""
+    keys = re.sub(rf"[^\w{separator}]|_", "", line.lower())
+    return set(keys.split(separator))
 
 
 class Content:
@@ -114,8 +121,10 @@ class Content:
         for number, text in enumerate(self.head):
             for separator in dict.fromkeys(SEPARATORS + likeliest.separator):
                 if separator in text or separator == likeliest.separator:  # a header with a single column has no separator
-                    keys = re.sub(rf"[^\w{separator}]|_", "", text.lower())  # ``header_key`` of all cells at once
-                    candidates[_Line(number, separator)] = set(keys.split(separator))
+                    candidates[_Line(number, separator)] = _header_keys(text, separator)
+        # Two words may be one title, and "1 024" one number. So two columns between spaces count only if more of their names are known.
+        if likeliest == _Line() and any(map(_TWO_AMOUNTS.fullmatch, self.head)):
+            candidates |= {_Line(number, " "): _header_keys(text, " ") for number, text in enumerate(self.head)}
         return candidates
 
     def has_columns(self, *headers: str) -> bool:
