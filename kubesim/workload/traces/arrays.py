@@ -34,6 +34,7 @@ from kubesim.workload.traces.cells import ROUNDING_TOLERANCE
 from kubesim.workload.traces.csv_rows import Source, Warn
 from kubesim.workload.traces.job_columns import DAY_NUMBERS
 from kubesim.workload.traces.rows import GPUS_MAX, POD_COLUMNS, POD_FALLBACKS
+from kubesim.workload.traces.tables.grid import index_titles
 from kubesim.workload.traces.tables.guesses.units import WEEK_SECONDS
 from kubesim.workload.traces.tables.values import FLOAT_DIGITS
 from kubesim.workload.traces.trace import NEVER, Template, Trace, constant
@@ -92,8 +93,8 @@ def _headers(table: Any) -> tuple[Any, ...]:
         return tuple(table)
     if type(table) is list:
         return tuple(table[0]) if 0 < len(table) <= ROWS_MAX and type(table[0]) is dict else ()
-    # This recognises a DataFrame without importing pandas. A named index is data too, and is left to the general reader.
-    is_frame = hasattr(table, "iloc") and hasattr(table, "columns") and table.index.name is None
+    # This recognises a DataFrame without importing pandas. The general reader may warn of a named index.
+    is_frame = hasattr(table, "iloc") and hasattr(table, "columns") and not index_titles(table)
     return tuple(np.asarray(table.columns)) if is_frame and 0 < len(table) <= ROWS_MAX else ()
 
 

@@ -100,9 +100,11 @@ def test_jobs_are_read_as_drawn_in_every_form(table):
     for limit_ns, limit in zip(trace.time_limit_ns_J[by_row], table.get("time_limit", ())):
         assert (limit_ns != NEVER) == (limit > 0) or limit > YEARS
 
-    results = kubesim.replay(first, 2)
+    # A Pod that waits for years makes a replay slow, so the traces stand for what comes after the first days.
+    results = kubesim.replay(first, 2, until="3d")
     for other in others:
-        assert_equal_tables(kubesim.replay(other, 2), results)
+        assert read(other) == trace
+        assert_equal_tables(kubesim.replay(other, 2, until="3d"), results)
 
 
 @settings(max_examples=100)

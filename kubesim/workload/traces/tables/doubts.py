@@ -4,9 +4,11 @@
 """
 
 import re
+from collections.abc import Sequence, Set
 
 from kubesim.workload.traces.cells import EXPECTED_UNIT
 from kubesim.workload.traces.csv_rows import Warn
+from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.content import header_key
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.guesses import units
@@ -14,7 +16,7 @@ from kubesim.workload.traces.tables.guesses.advice import advice
 from kubesim.workload.traces.tables.matching import ColumnMapping, Layout, Match
 from kubesim.workload.traces.tables.readings import AS_WRITTEN, unit_name
 from kubesim.workload.traces.tables.stated_units import bracketed_unit
-from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found
+from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found, TitledColumn, titles
 
 _EXPECTED_IN_DEFAULT_UNIT = {
     "arrival": "seconds; for milliseconds, name the column arrival_ms or map it with a unit (a trace spans at most 10 years)",
@@ -61,6 +63,30 @@ def warn_of_percentages(found: Found, mapping: ColumnMapping, warn: Warn, where:
         if "%" in column.title and not mapping.title_of(field):
             remedy = column.option(field, units.HUNDREDTHS if field == "cpu" else "%")
             warn(f"{where}: column {column.title!r} is read as the {field}, but may be a percentage, as in {remedy}")
+
+
+def warn_of_capitals(found: Found, mapping: ColumnMapping, layout: Layout, warn: Warn, where: str) -> None:
+    """Warn of each extended resource whose header has lost its capitals. In Kubernetes, that makes it another resource."""
+    for field, column in found.items():
+        name = column.title.rpartition("/")[2]
+        if field != column.title.lower() or "/" not in field or name == name.lower() or mapping.title_of(field):
+            continue
+        resource = f"{field.rpartition('/')[0]}/{name}"  # a domain has no capitals
+        keep = column.option(resource) if layout.can_map else "Node objects or a template"
+        remedy = f"use {field} everywhere, or keep the capitals with {keep}"
+        warn(f"{where}: column {column.title!r} is read as {field}, which is another resource than {resource}; {remedy}")
+
+
+def unread_index(index_titles: Sequence[str], layout: Layout, supplied: Set[str], where: str) -> str:
+    """Say which parts of a DataFrame's index would give a field that is not ``supplied``. Return "" if there are none."""
+    if not index_titles:
+        return ""
+    levels = [TitledColumn(title, title, Cells()) for title in index_titles]
+    found = Match(levels, layout, ColumnMapping(), where).found
+    unread = [level for field, level in found.items() if field not in supplied]
+    if not unread:
+        return ""
+    return f"ignoring the DataFrame's index {titles(unread)}; call reset_index() to read it, or reset_index(drop=True) to discard it"
 
 
 def warn_of_unread_units(frame: Frame, found: Found, mapping: ColumnMapping, warn: Warn, where: str) -> None:

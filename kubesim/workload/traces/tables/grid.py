@@ -37,6 +37,7 @@ class Grid(NamedTuple):
     rows_before: int = 0
     # No spreadsheet has saved a table in memory, JSON, Parquet or SQLite. A guess about spreadsheets then only warns.
     is_from_program: bool = False
+    index_titles: Sequence[str] = ()  # the names of a DataFrame's index, which is not read
 
 
 def in_pieces(chunks: Iterable[Any], row_count: Callable[[Any], int], piece_rows: int, source: str) -> Iterator[Piece]:
@@ -91,7 +92,15 @@ def from_memory(table: Any, source: str = "<rows>", piece: Piece = WHOLE_TABLE) 
         if 0 < len(filled_rows) < row_count:
             columns = [column.take(filled_rows) for column in columns]
             lines = lines[filled_rows]
-    return Grid(source, header, 0, columns, lines, is_piece=piece.is_partial, rows_before=piece.rows_before, is_from_program=True)
+    grid = Grid(source, header, 0, columns, lines, is_piece=piece.is_partial, rows_before=piece.rows_before)
+    return grid._replace(is_from_program=True, index_titles=index_titles(table))
+
+
+def index_titles(table: Any) -> list[str]:
+    """Return the names that the index of a pandas DataFrame has, or none for any other table."""
+    if not hasattr(table, "iloc"):
+        return []
+    return [str(name) for name in getattr(table.index, "names", ()) if name is not None]
 
 
 def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:

@@ -49,12 +49,13 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     if match.unused and layout.reads_stated_units:
         match.fall_back_on_stated_units(layout, mapping, partial(_has_only_amounts, grid))
     unknown = _unknown_columns(match.unused, layout)
-    _check_columns(grid.header, layout, match, unknown, {*found, *mapping.constants}, warn, where)
+    _check_columns(grid, layout, match, unknown, {*found, *mapping.constants}, warn, where)
     # A first column without a title is the index that pandas and R write.
     untitled = [column for column in match.unused if not column.title and column != columns[0]]
     if positions := [column.reference for column in untitled if any(column.cells.texts())]:
         warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(positions)}")
     doubts.warn_of_percentages(found, mapping, warn, where)
+    doubts.warn_of_capitals(found, mapping, layout, warn, where)
 
     frame = _frame_of(grid, found, has_fixed_units=not layout.is_any_table)
     used = {field: column for field, column in found.items() if field not in mapping.constants}
@@ -103,17 +104,21 @@ def _unknown_columns(unused: list[TitledColumn], layout: Layout) -> list[TitledC
 
 
 def _check_columns(
-    header: Sequence[str], layout: Layout, match: Match, unknown: list[TitledColumn], supplied: Set[str], warn: Warn, where: str
+    grid: Grid, layout: Layout, match: Match, unknown: list[TitledColumn], supplied: Set[str], warn: Warn, where: str
 ) -> None:
     """Raise ValueError if columns conflict, are missing, or are unknown and surely demand. Warn of other unknown columns.
 
     The messages end with the options that mend them. ``supplied`` has the fields that have a column or a constant.
     """
+    header = grid.header
     missing = layout.missing(supplied)
+    unread_index = doubts.unread_index(grid.index_titles, layout, supplied, where)
     demands = requests.demand_columns(header, unknown, supplied) if unknown else {}  # by column, the field that it probably gives
     problems = list(match.conflicts.values())
     if missing:
         problems += _missing_columns(header, layout, missing)
+    if missing and unread_index:
+        problems.append(unread_index)
     if not (missing and layout.can_map):  # otherwise the options name them, which is enough
         for column, field in demands.items():
             # Beside a percentage of the same resource, such a column has loaded in earlier releases.
@@ -125,6 +130,8 @@ def _check_columns(
         problems.append(advice(match.found, missing, unknown, dict.fromkeys(match.conflicts, "ignore") | demands))
     if problems:
         raise ValueError(f"{where}: {'; '.join(problems)}")
+    if unread_index:
+        warn(f"{where}: {unread_index}")
     if unknown:
         warn(f"{where}: {UNKNOWN_COLUMNS}{titles(unknown)}")
     if demands and layout.can_map:
