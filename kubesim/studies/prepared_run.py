@@ -117,7 +117,7 @@ class Run(NamedTuple):
     def play_warnings(self) -> list[str]:
         """Return the warnings of the player and of the batch queue."""
         of_player = self.player.warnings(self.until_ns) if self.player else ()
-        of_queue = self.queues.queue.decider.warnings() if self.queues and self.queues.queue else ()
+        of_queue = self.queues.queue.warnings(self.until_ns) if self.queues and self.queues.queue else ()
         return [*of_player, *of_queue]
 
     def _pending_results(self, warnings: Sequence[str]) -> PendingResults:

@@ -446,6 +446,14 @@ cdef class Dispatcher(PolledQueue):
         self.player.has_idle_rounds = self.idle_count > IDLE_INTERVALS_MAX
         return self.player.has_idle_rounds
 
+    def units_behind_endless_ones(self):
+        """Between decisions, while only units without an end run, return those that wait and would fit on empty nodes."""
+        cdef Py_ssize_t unit
+        if self.is_deciding or self.is_paused or self.jobs.ending_count or not self.resources.placed_count:
+            return []
+        cdef list waiting = [unit for unit in range(self.jobs.state_P.shape[0]) if self.jobs.state_P[unit] == WAITING]
+        return [unit for unit in waiting + list(self.forbidden) if self.resources.fits_empty(unit)]
+
     cdef int show_demand(self) except -1:
         if self.demand is not None:
             self.demand.update()

@@ -7,6 +7,7 @@ A *gang* is a job whose Pods must start together. A *trial* is a dry run of the 
 whether a job fits. The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources, T Pod templates.
 """
 
+from collections.abc import Iterator
 from functools import cache
 from typing import NamedTuple
 
@@ -37,6 +38,7 @@ from kubesim.studies.replay.batch.ordering import gate_order, is_strict, needs_c
 from kubesim.studies.replay.batch.pools import PoolRoom
 from kubesim.studies.replay.batch.stalls import Stalls
 from kubesim.studies.replay.batch.state import QueueState
+from kubesim.studies.replay.batch.time_slices import TimeSlices
 from kubesim.studies.replay.batch.timing import Timing
 from kubesim.studies.replay.batch.trials import ArrayTrials, SchedulerTrials
 from kubesim.studies.replay.player import Player
@@ -52,6 +54,13 @@ class AttachedQueue(NamedTuple):
     nodes: QueueNodes
     index_obstacle: str  # the option that keeps the queue from using its index on any number of nodes, or ""
     strategy: Strategy | None = None  # None for an allocator
+    time_slices: TimeSlices | None = None  # None unless jobs take turns
+
+    def warnings(self, until_ns: int | None) -> Iterator[str]:
+        """Yield warnings about the jobs that are still in the queue."""
+        yield from self.decider.warnings()
+        if until_ns is None and self.time_slices is not None:
+            yield from self.time_slices.warnings()
 
     def why_plain(self) -> str:
         """Return why the queue has not used its index of the nodes throughout, or "" if it has. The reason is a noun phrase."""
@@ -116,7 +125,10 @@ def attach_queue(
         _watch_nodes(player, nodes, config.watch_latency_ns)
     if queue.suspend and nodes.has_other_pods:
         _retry_forbidden_units(player, nodes, config.watch_latency_ns)
-    return AttachedQueue(dispatcher, state, stalls, nodes, index_obstacle, strategy)
+    time_slices = None
+    if queue.suspend and timing.interval_ns and timing.reorders_each_pass:
+        time_slices = TimeSlices(player, dispatcher, priority_J=None if callable(queue.rank) else columns.priority_J)
+    return AttachedQueue(dispatcher, state, stalls, nodes, index_obstacle, strategy, time_slices)
 
 
 def attach_allocator(
