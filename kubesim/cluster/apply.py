@@ -7,7 +7,7 @@ knows the file and line for messages. Its ``version`` has the kind as the manife
 Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and kustomize.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api.errors import ApiError
@@ -18,7 +18,7 @@ from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOK
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.requests import Request, delete
-from kubesim.cluster import applied_devices, applied_nodes, applied_storage, kwok_annotations
+from kubesim.cluster import applied_devices, applied_nodes, applied_status, applied_storage, kwok_annotations
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
 from kubesim.cluster.decode import Decoded, Decoder, Key
@@ -48,6 +48,7 @@ class Applier:
     """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``. ``call`` replaces ``apiserver.call`` for the writes.
 
     ``snapshot`` is what the cluster was started from. ``has_zones`` says whether it was given the option ``zones``.
+    ``watched`` has the resources that the user's scheduler plugins watch.
     """
 
     def __init__(
@@ -57,11 +58,13 @@ class Applier:
         call: Callable[[Request], Any] | None = None,
         snapshot: "Snapshot | None" = None,
         has_zones: bool = False,
+        watched: Collection[str] = (),
     ) -> None:
         self._has_zones = has_zones
         self._apiserver = apiserver
         self._call = call or apiserver.call
         self._kubelets = kubelets
+        self._watched = watched
         self._last_applied = LastApplied()
         self._dump: DumpedObjects | None = None
         if snapshot is not None and snapshot.kinds is not None:  # it comes from a real cluster
@@ -108,6 +111,8 @@ class Applier:
             applied_nodes.warn_if_without_zone(stored.values(), warnings)
         warnings += applied_devices.device_warnings(self._apiserver, objects)
         warnings += kwok_annotations.unread_annotation_warnings(self._apiserver, objects)
+        if self._watched:
+            warnings += applied_status.dropped_status_warnings(objects, stored, self._watched)
         return [stored[position] for position in sorted(stored)]
 
     def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:

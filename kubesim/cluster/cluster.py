@@ -70,6 +70,7 @@ from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Wait
 from kubesim.report.progress import progress_display
 from kubesim.scheduler import Explanation, Plugin, Routes, SchedulerSource, Transport
+from kubesim.scheduler.framework.plugin_objects import watched_by
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Problem
@@ -236,6 +237,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             lambda request: spawned.send(cluster.supervisor, request),
             self.config.snapshot,
             has_zones=self.config.zones > 0,
+            watched={each.api_name for plugin in self.config.scheduler_plugins for each in watched_by(plugin, self.config.release)},
         )
         self.journal = Journal(self.kernel)
         store = self.apiserver.store if isinstance(self.apiserver, ApiServer) else None
