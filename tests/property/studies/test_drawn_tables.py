@@ -109,7 +109,7 @@ def test_jobs_are_read_as_drawn_in_every_form(table):
 
 @settings(max_examples=100)
 @given(st.sampled_from(TIMES).flatmap(lambda times: st.lists(st.lists(times, min_size=2, max_size=2).map(sorted), min_size=1, max_size=4)))
-@example([[0.123456784, 0.123456784], [0, 1e7]])
+@example([[0.123456749, 0.123456749], [0, 1e7]])
 def test_an_end_may_equal_its_arrival(spans):
     table = {"arrival": [arrival for arrival, _ in spans], "end": [end for _, end in spans], "cpu": [1] * len(spans)}
     tolerance_ns = max(2, max(table["end"]) * 2e-5)
