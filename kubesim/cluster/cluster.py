@@ -69,8 +69,7 @@ from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Wait
 from kubesim.report.progress import progress_display
-from kubesim.scheduler import Explanation, Plugin, Routes, SchedulerSource, Transport
-from kubesim.scheduler.framework.plugin_objects import watched_by
+from kubesim.scheduler import Explanation, Plugin, Routes, SchedulerSource, Transport, watched_by
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Problem

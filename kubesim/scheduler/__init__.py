@@ -52,6 +52,7 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.framework.extender import no_transport
+from kubesim.scheduler.framework.plugin_objects import watched_by
 from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
 from kubesim.scheduler.loop.eviction import PreemptedPod, PreemptionLog
 from kubesim.scheduler.placement.plain_profile import PlainProfile
@@ -117,6 +118,7 @@ __all__ = [
     "read_configuration",
     "scheduler_config",
     "scheduler_warnings",
+    "watched_by",
     "watched_resources",
     "with_plugin",
     "with_plugins",
