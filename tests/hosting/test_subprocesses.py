@@ -22,6 +22,7 @@ from kubesim import Cluster
 from kubesim.hosting.external import procfs
 from kubesim.hosting.threads.current import outside_process
 from kubesim.hosting.threads.runtime import Runtime
+from kubesim.testing import builders
 
 pytestmark = pytest.mark.slow
 kopf = pytest.importorskip("kopf")
@@ -141,6 +142,64 @@ def test_the_pause_of_a_polling_subprocess_passes_in_the_cluster(program, long_p
 
 def test_a_subprocess_that_is_only_slow_does_not_move_the_clock(long_pauses):
     assert result_in("function", lambda: seconds_to_read(NAMESPACE, "/api/v1/namespaces")) == 0
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "pause_seconds", "delay_seconds"),
+    [
+        (("GET", b""), ("GET", b""), 0.95, 1),  # kubectl drain
+        (("GET", b""), ("GET", b""), 0.45, 0.5),  # kubectl wait --for=create
+        (("GET", b""), ("GET", b""), 0.19, 0.25),  # kubectl drain at its rate limit
+        (("GET", b""), ("GET", b""), 0.1, 0),
+        (("POST", b"a"), ("POST", b"a"), 5.05, 5),  # an eviction that a PodDisruptionBudget has refused
+        (("POST", b"a"), ("POST", b"b"), 5.1, 0),
+        (("GET", b""), ("DELETE", b""), 5.1, 0),
+    ],
+)
+def test_only_a_repeated_request_is_delayed_by_its_rounded_pause(first, second, pause_seconds, delay_seconds, monkeypatch):
+    def send(method, body):
+        delay = detector.on_request({"method": method, "path": NAMESPACE, "query_string": b""}, body)
+        detector.on_response()
+        return delay
+
+    monkeypatch.setattr(pacing, "real_seconds", lambda: 0)
+    detector = pacing._PollDetector()
+    assert send(*first) == 0
+    monkeypatch.setattr(pacing, "real_seconds", lambda: pause_seconds)
+    assert send(*second) == delay_seconds
+
+
+def run_kubectl(cluster, cache, *arguments):
+    """Run kubectl in a spawned function. Its timeout is far longer than it needs, even on an overloaded machine."""
+    command = ["kubectl", f"--cache-dir={cache}", *arguments, "--timeout=3m"]
+    cluster.spawn(lambda: subprocess.check_call(command), timeout="5m").join("1000h")
+
+
+@pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
+def test_kubectl_waits_for_an_object_to_be_created(tmp_path):
+    def create_later():
+        time.sleep(1)
+        cluster.apply(builders.config_map("late"))
+
+    with Cluster(nodes=0) as cluster:
+        cluster.spawn(create_later)
+        run_kubectl(cluster, tmp_path, "wait", "--for=create", "configmap/late")
+        assert cluster.get("ConfigMap", "late")
+
+
+@pytest.mark.waits
+@pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
+def test_kubectl_drains_a_node_despite_a_budget(tmp_path):
+    web = builders.deployment("web", 4)
+    web["spec"]["template"]["metadata"]["annotations"] = {"kubesim.dev/stop-delay": "2s"}
+    spec = {"selector": web["spec"]["selector"], "maxUnavailable": 1}
+    budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}, "spec": spec}
+    with Cluster(nodes=2) as cluster:
+        cluster.apply([web, budget])
+        cluster.run_until_converged()
+        assert [pod["spec"]["nodeName"] for pod in cluster.list("Pod")].count("node-1") == 2
+        run_kubectl(cluster, tmp_path, "drain", "node-1")
+        assert "node-1" not in [pod["spec"].get("nodeName") for pod in cluster.list("Pod")]
 
 
 def test_a_poll_is_served_while_the_fixture_keeps_the_clock_paused(kubesim, long_pauses, tmp_path, monkeypatch):

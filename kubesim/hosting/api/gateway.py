@@ -143,7 +143,7 @@ class Gateway:
         is_outside = not is_ordered and (link is None or not link.client.is_attached)
         if is_outside:
             self._outside_ports.append(port)
-        pacing = self.pacer.request(scope, link) if link is not None and link.is_of_subprocess else nullcontext()
+        pacing = self.pacer.request(scope, body, link) if link is not None and link.is_of_subprocess else nullcontext()
         try:
             async with pacing:
                 if not self.held.must_wait or (await self.held.wait(receive) and self.is_open):
