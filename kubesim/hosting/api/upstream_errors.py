@@ -67,6 +67,19 @@ class UpstreamRequest:
             self._send(self._on_outcome)
 
     def _on_outcome(self, outcome: Any) -> None:
+        """Decide what follows an attempt. The first row that applies decides.
+
+        *Dropped* means that the connection has failed, and that the load balancer has dropped an apiserver only because of its etcd.
+
+        | Outcome                          | Request                            | What follows                       |
+        | -------------------------------- | ---------------------------------- | ---------------------------------- |
+        | Neither dropped nor etcd's error | Any                                | The client gets the outcome        |
+        | Dropped, or etcd's error         | Past its deadline                  | The client gets the timeout        |
+        | Dropped, or etcd's error         | A read                             | Another attempt after ``RETRY_NS`` |
+        | Dropped                          | A write that cannot have committed | Another attempt after ``RETRY_NS`` |
+        | etcd's error, with a quorum      | A write                            | The client gets 500 at once        |
+        | Dropped, or etcd's error         | Any other write                    | The timeout, at the deadline       |
+        """
         self._is_in_flight = False
         if self._has_ended:
             return
