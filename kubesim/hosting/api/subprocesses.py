@@ -18,8 +18,7 @@ if TYPE_CHECKING:  # it imports time-machine, which a command does not need
 
 def has_opened(runtime: "Runtime", client_port: int, api_port: int) -> bool:
     """Whether a subprocess of ``runtime``, or a descendant of one, is connected from ``client_port`` to ``api_port``."""
-    # A ``Popen`` has no pid until it has started, and that of an ended one may belong to another process now.
-    children = [each.pid for each in runtime.subprocesses if getattr(each, "pid", None) and each.returncode is None]
+    children = [each.pid for each in runtime.children.running()]  # the pid of an ended one may belong to another process now
     if not procfs.IS_AVAILABLE:
         return _has_connection(_with_descendants(children), client_port, api_port)
     # These include the children of ``os.system``, of ``os.fork`` and of the threads on the real clock.

@@ -24,6 +24,7 @@ from typing import Any
 from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.contract import CallSite
 from kubesim.hosting.failures import failed_assertion
+from kubesim.hosting.threads.children import Children
 from kubesim.hosting.threads.clock import Clock, real_seconds
 from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.hosting.threads.debuggers import BreakpointTimer
@@ -79,7 +80,7 @@ class Runtime:
         # Threads and connections.
         self.threads: list[ProcessThread] = []
         self.unmanaged_threads: list[threading.Thread] = []  # started by the process, but running freely on the real clock
-        self.subprocesses: list[Any] = []  # each ``Popen`` that ``threads`` have made
+        self.children = Children()  # the subprocesses that ``threads`` have started
         self.anyio_pool: object = None  # see ``patches/thread_pools.py``
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
         self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
@@ -105,7 +106,7 @@ class Runtime:
         self._must_close = False  # ``close`` was called during the current round
 
         # What ``close`` releases.
-        self.cleanups = ExitStack()  # ends the process's subprocesses, servers and connections
+        self.cleanups = ExitStack()  # ends the process's servers and connections
         self.after_close = ExitStack()  # runs once the threads have ended
         self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
         self.after_close.callback(self._close_bound_sockets)
@@ -425,15 +426,19 @@ class Runtime:
             if self.pid != os.getpid():
                 return
             self.release_ports()
-            self.cleanups.close()  # a thread may be waiting for its subprocess
+            self._release_resources()  # a thread may be waiting for its subprocess
             with _without_garbage_collection():  # in a large heap, one collection takes longer than ``EXIT_SECONDS``
                 while self.threads:
                     self.unwind(self.threads[-1])
-            self.cleanups.close()
+            self._release_resources()
             # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
             server_threads = [each for each in self.unmanaged_threads if runs_socketserver(each)]
             for server_thread in server_threads:
                 server_thread.join(EXIT_SECONDS)
+
+    def _release_resources(self) -> None:
+        with self.cleanups:
+            self.children.kill()
 
     def unwind(self, thread: ProcessThread) -> None:
         """End one thread of a killed process: resume it so that it can exit, and interrupt it if it does not."""

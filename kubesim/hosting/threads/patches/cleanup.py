@@ -1,7 +1,8 @@
 """Patches that make a simulated process end like a real one, although it is only a group of threads in this interpreter.
 
-Exiting or signalling itself ends only the simulated process. Its subprocesses, listening sockets, log handlers and Prometheus metrics are
-registered in ``runtime.cleanups``, and are removed when it ends. An assertion that is only logged, or kept in a future, is reported.
+Exiting or signalling itself ends only the simulated process. Its subprocesses are registered in ``runtime.children``, and its listening
+sockets, log handlers and Prometheus metrics in ``runtime.cleanups``, so that they end with it. An assertion that is only logged, or kept
+in a future, is reported.
 """
 
 import logging
@@ -54,14 +55,18 @@ def _wait_for_process(thread: ProcessThread, real: Function, process: "subproces
 
 def _start_process(thread: ProcessThread, real: Function, process: "subprocess.Popen[bytes]", *arguments: Any, **options: Any) -> None:
     thread.check_alive()
-    thread.runtime.subprocesses.append(process)  # first, since it may send a request before this thread goes on
+    children = thread.runtime.children
+    with outside_process():
+        children.add(process)  # first, since it may send a request before this thread goes on
     thread.begin_real_wait()
-    with thread.waiting(RealWait(pids=())), outside_process():
-        real(process, *arguments, **options)
+    try:
+        with thread.waiting(RealWait(pids=())), outside_process():
+            real(process, *arguments, **options)
+    except Exception:
+        children.release(process)
+        raise
     if options.get("stdin") not in (None, subprocess.PIPE, subprocess.DEVNULL):
         _pipe_readers.add(process)
-    thread.runtime.cleanups.callback(process.wait)
-    thread.runtime.cleanups.callback(process.kill)
 
 
 def _register_metric(thread: ProcessThread, real: Function, registry: Any, collector: Any) -> None:

@@ -1,0 +1,61 @@
+"""The subprocesses of a simulated process: those that still run are killed with it, and those that have ended are released."""
+
+import sys
+from subprocess import Popen
+from typing import Any
+
+
+class _Entry:
+    """kubesim's only reference to a ``Popen``."""
+
+    def __init__(self, popen: Any) -> None:
+        self.popen = popen
+
+    def reference_count(self) -> int:
+        """Return a count to compare with that of another entry. What the call itself adds depends on the version of Python."""
+        return sys.getrefcount(self.popen)
+
+    def has_ended(self) -> bool:
+        """Whether the subprocess is known to have ended."""
+        # ``poll`` reaps a subprocess, after which ``os.waitpid`` and ``os.getpgid`` fail for it, also in asyncio. So only a ``Popen``
+        # that the program has dropped is polled, as Python itself does whenever a subprocess starts.
+        is_dropped = self.reference_count() == _Entry(object()).reference_count()
+        if is_dropped:
+            self.popen.poll()
+        return getattr(self.popen, "returncode", None) is not None
+
+
+class Children:
+    """Holds each ``Popen`` of one process until it has ended. Holding it longer would keep its pipes open.
+
+    Several threads may use this at once, so each loop runs over a copy.
+    """
+
+    def __init__(self) -> None:
+        self._entries: dict[int, _Entry] = {}  # by the ``id`` of the ``Popen``, oldest first
+
+    def add(self, child: "Popen[Any]") -> None:
+        """Hold a subprocess that is about to start, and release the earlier ones that have ended."""
+        self._release_ended()
+        self._entries[id(child)] = _Entry(child)
+
+    def _release_ended(self) -> None:
+        for entry in [*self._entries.values()]:
+            if entry.has_ended():
+                self.release(entry.popen)
+
+    def release(self, child: "Popen[Any]") -> None:
+        """Forget a subprocess that has ended, or could not be started."""
+        self._entries.pop(id(child), None)
+
+    def running(self) -> "list[Popen[Any]]":
+        """Return the subprocesses that have started, and are not known to have ended."""
+        children = [entry.popen for entry in [*self._entries.values()]]
+        return [each for each in children if getattr(each, "pid", None) and each.returncode is None]
+
+    def kill(self) -> None:
+        """Kill the running subprocesses, the newest first, wait for them, and release them."""
+        for child in reversed(self.running()):
+            child.kill()
+            child.wait()
+        self._release_ended()

@@ -1,0 +1,123 @@
+"""A program's subprocesses are released once they have ended, and killed with the program if they have not."""
+
+import asyncio
+import os
+import subprocess
+import time
+import weakref
+from contextlib import suppress
+
+import pytest
+
+from kubesim import Cluster
+from kubesim.hosting.threads.current import outside_process
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::ResourceWarning")]
+
+
+@pytest.fixture(autouse=True)
+def without_waitid(monkeypatch):
+    """macOS has no ``os.waitid`` before Python 3.13."""
+    monkeypatch.delattr(os, "waitid", raising=False)
+
+
+def result_of(function):
+    with Cluster(nodes=0) as cluster:
+        return cluster.spawn(function, timeout="5m").join()
+
+
+def wait_for_exit(pid):
+    """Wait in real time until a subprocess has ended, without reaping it."""
+    with outside_process():
+        while not subprocess.check_output(["ps", "-o", "stat=", "-p", str(pid)]).strip().startswith(b"Z"):
+            time.sleep(0.01)
+
+
+def test_a_subprocess_that_was_waited_for_is_released_at_the_next_start():
+    def run():
+        child = subprocess.Popen(["true"], stdout=subprocess.PIPE)
+        child.wait()
+        pipe = weakref.ref(child.stdout)
+        del child
+        subprocess.call(["true"])
+        return pipe()
+
+    assert result_of(run) is None
+
+
+def test_an_ended_subprocess_that_the_program_has_dropped_is_reaped_and_released():
+    def run():
+        child = subprocess.Popen(["true"], stdout=subprocess.PIPE)
+        pid = child.pid
+        pipe = weakref.ref(child.stdout)
+        del child
+        wait_for_exit(pid)
+        subprocess.call(["true"])
+        with pytest.raises(ChildProcessError):
+            os.waitpid(pid, os.WNOHANG)
+        return pipe()
+
+    assert result_of(run) is None
+
+
+def test_a_subprocess_that_could_not_start_is_released():
+    class Tracked(subprocess.Popen):
+        def __new__(cls, *arguments):
+            child = super().__new__(cls)
+            alive.add(child)
+            return child
+
+    def run():
+        with suppress(FileNotFoundError):
+            Tracked(["/no/such/program"])
+        return len(alive)
+
+    alive = weakref.WeakSet()
+    assert result_of(run) == 0
+
+
+def test_the_program_can_still_reap_a_subprocess_that_it_holds():
+    def run():
+        child = subprocess.Popen(["sh", "-c", "exit 3"])
+        wait_for_exit(child.pid)
+        subprocess.call(["true"])
+        _, status = os.waitpid(child.pid, 0)
+        child.wait()
+        return os.waitstatus_to_exitcode(status)
+
+    assert result_of(run) == 3
+
+
+def test_a_running_subprocess_that_the_program_has_dropped_ends_with_it():
+    def run():
+        pid = subprocess.Popen(["sleep", "600"]).pid
+        subprocess.call(["true"])
+        os.kill(pid, 0)
+        return pid
+
+    with pytest.raises(ProcessLookupError):
+        os.kill(result_of(run), 0)
+
+
+def test_the_last_subprocess_is_released_when_the_program_ends():
+    pipe = result_of(lambda: weakref.ref(subprocess.Popen(["sleep", "600"], stdout=subprocess.PIPE).stdout))
+    assert pipe() is None
+
+
+def test_asyncio_gets_the_exit_status_of_each_subprocess():
+    async def status_of(number):
+        child = await asyncio.create_subprocess_exec("sh", "-c", f"exit {number}")
+        return await child.wait()
+
+    def register():
+        @kopf.on.create("secrets")
+        async def run(**_):
+            statuses.extend(await asyncio.gather(*map(status_of, range(10))))
+
+    kopf = pytest.importorskip("kopf")
+    statuses = []
+    with Cluster(nodes=0) as cluster:
+        cluster.add_operator(register, timeout="5m")
+        cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}})
+        cluster.run_until(lambda _: bool(statuses))
+    assert statuses == [*range(10)]
