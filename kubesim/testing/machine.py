@@ -25,6 +25,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Nodes
 from kubesim.faults.registry import all_kinds
+from kubesim.hosting.cluster.repeated_requests import RepeatedRequests
 from kubesim.testing import invariants, strategies
 from kubesim.testing.convergence import converge, has_schedule, is_hot_loop
 from kubesim.testing.endless_retries import RetryLimit
@@ -110,6 +111,8 @@ class ClusterMachine(HealingMachine, is_built_in=True):
             if not is_from_dump(cluster):
                 WriteChecks(cluster).attach()
         cluster.parts.kubelets.rejections.observers.append(partial(relieve_flooded_node, cluster))
+        if cluster.config.is_spread:
+            cluster.supervisor.repeated_requests = RepeatedRequests(cluster.supervisor)
         self.__health_check = MachineHealth(cluster)
         call_hook(self.setup)
         return cluster

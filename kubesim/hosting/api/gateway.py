@@ -144,10 +144,13 @@ class Gateway:
         if is_outside:
             self._outside_ports.append(port)
         pacing = self.pacer.request(scope, body, link) if link is not None and link.is_of_subprocess else nullcontext()
+        # A subprocess or a thread on the real clock may sleep while the virtual clock stands still, so its requests are not counted.
+        counting = nullcontext() if is_outside or self.front is None else self.front.counting(scope, body)
         try:
             async with pacing:
                 if not self.held.must_wait or (await self.held.wait(receive) and self.is_open):
-                    await self.serve(scope, receive_again, send)
+                    with counting:
+                        await self.serve(scope, receive_again, send)
                 else:
                     DroppedConnection(scope.get("kubesim.abort")).abort()
         finally:

@@ -13,6 +13,7 @@ A request that meets an outage gets 503 or 504, unless the cluster has the error
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any
 
@@ -30,6 +31,7 @@ from kubesim.cluster.ha import HAControlPlane
 from kubesim.faults.interceptor import OUTAGE_CODES
 from kubesim.hosting.api.default_roles import missing_role_requests
 from kubesim.hosting.api.upstream_errors import REQUEST_TIMEOUT_NS, UpstreamRequest, is_dropped_for_etcd
+from kubesim.hosting.cluster.repeated_requests import RequestKey
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import Program
 from kubesim.server.apiserver.app import READ_METHODS, App, Receive, Scope, Send
@@ -112,6 +114,17 @@ class ProgramFront(FrontServer):
             self._end_outage()
 
     # -- requests
+
+    def counting(self, scope: Scope, body: bytes) -> AbstractContextManager[None]:
+        """Return the context in which to serve an HTTP request, so that a hot loop is found if the cluster looks for those."""
+        repeats = self._supervisor.repeated_requests
+        if repeats is None:
+            return nullcontext()
+        method = scope.get("method", "GET")
+        query = scope["query_string"].decode(errors="replace")
+        description = f"{method} {scope['path']}" + (f"?{query}" if query else "")
+        is_create = method == "POST"  # its object is named only in the body
+        return repeats.counting(RequestKey(self._program.name, description, body if is_create else None), is_create)
 
     async def connect(self, call: Call) -> None:
         """Make a round trip to the apiserver, after which the replica has what the apiserver has. Raises ApiError."""

@@ -16,6 +16,7 @@ from kubesim.faults.contract import CONTROL_PLANE, Undo
 from kubesim.faults.interceptor import Faults, RequestInfo
 from kubesim.hosting.cluster.handler_calls import HandlerCalls
 from kubesim.hosting.cluster.progress import Progress
+from kubesim.hosting.cluster.repeated_requests import RepeatedRequests
 from kubesim.hosting.contract import Program, Simulation, numbered_name
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.exec_rules import Executed
@@ -51,6 +52,7 @@ class Supervisor(Simulation):
         self.without_webhook_server: frozenset[str] = frozenset()  # the programs whose webhooks are not awaited at their start
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         self.handler_calls: HandlerCalls | None = None  # if set, it records and orders the calls of kopf's handlers
+        self.repeated_requests: RepeatedRequests | None = None  # if set, it finds hot loops whose requests take virtual time
         # Whether to restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator.
         self.restarts_spawned_functions = False
         self._crash_counts: Counter[Program] = Counter()  # the number of active crash faults of each controller
