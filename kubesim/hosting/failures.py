@@ -11,6 +11,7 @@ FAILING, FAILED = "failing", "failed"  # the codes of a failure that lasts, and 
 FAILURES_MAX = 3  # this many failures, with no success after them, are serious
 MESSAGE_CHARS_MAX = 300
 STREAKS_MAX = 10_000
+CAUSE_NS_MAX = SECOND  # a fault is taken for the cause of an error that is logged within this time
 FIRST_MESSAGES_MAX = 2  # work may wait for something before it meets its bug
 KOPF_OUTCOME = re.compile(
     r"(?:\[(?P<object>[^]\s]+)\] )?(?P<work>(?:Handler|Timer|Daemon) '(?P<name>[^']+)') (?P<outcome>succeeded|failed.*)"
@@ -55,6 +56,7 @@ class _Streak:
     message: str = ""
     retry_ns: int = 0  # the longest time between two of them
     ends_silently: bool = False  # a success is not reported, and shows only as a retry that logs no error
+    follows_fault: bool = False  # whether the last one was logged just after the program had met a fault
     first_messages: list[str] = field(default_factory=list)  # distinct ones
 
     @property
@@ -72,6 +74,11 @@ class Failures:
         self._now_ns = now_ns
         self._streaks: dict[tuple[str, str], _Streak] = {}
         self._has_succeeded: set[str] = set()
+        self._last_fault_ns: int | None = None
+
+    def on_fault(self) -> None:
+        """Note that a fault has just hit a request, a watch or the connection of the program."""
+        self._last_fault_ns = self._now_ns()
 
     def fail(self, work: str, subject: str, message: str, symptom: str = "reconcile", ends_silently: bool = False) -> None:
         """Record that ``work``, such as "the reconcile", has failed for the object ``subject``."""
@@ -83,6 +90,8 @@ class Failures:
         streak.last_ns = now_ns
         streak.message = message[:MESSAGE_CHARS_MAX]
         streak.ends_silently = ends_silently
+        is_fault_recent = self._last_fault_ns is not None and now_ns - self._last_fault_ns < CAUSE_NS_MAX
+        streak.follows_fault = ends_silently and is_fault_recent
         streak.count += 1
         if len(streak.first_messages) < FIRST_MESSAGES_MAX and streak.message not in streak.first_messages:
             streak.first_messages.append(streak.message)
@@ -136,16 +145,17 @@ class Failures:
         """Return how each streak began, unless it has always failed alike. The one with the latest failure is last."""
         return [each.beginning for each in self._streaks.values() if each.beginning and not self._is_over(each)]
 
-    def problems(self, is_excused: Callable[[str, str, str], bool] = lambda *_: False) -> list[Problem]:
+    def problems(self, is_excused: Callable[[str, str, str, bool], bool] = lambda *_: False) -> list[Problem]:
         """Return a problem for each streak, with the code ``FAILING`` or ``FAILED``. Its ``label`` is a short name of what fails.
 
-        ``is_excused`` gets that label, the object and the last message, and returns whether to leave the streak out.
+        ``is_excused`` gets that label, the object, the last message and whether that was logged just after a fault. It returns whether
+        to leave the streak out.
         """
         problems = []
         for (work, subject), streak in self._streaks.items():
             if self._is_over(streak) or (streak.ends_silently and streak.count < FAILURES_MAX):
                 continue
-            if is_excused(streak.symptom, subject, streak.message):
+            if is_excused(streak.symptom, subject, streak.message, streak.follows_fault):
                 continue
             # A kopf handler that raises and has never succeeded for any object is broken, however briefly it has failed.
             is_broken = work.startswith(("Handler", "Timer")) and work not in self._has_succeeded and "exception" in streak.message

@@ -170,7 +170,7 @@ class ControllerHealth:
         """Whether to warn of a logged error. A kopf handler's failure is left to ``findings``, since a retry may yet succeed."""
         return not KOPF_OUTCOME.search(logged_error) and not _ROUTINE.search(logged_error)
 
-    def _is_excused(self, handler: str, subject: str, message: str) -> bool:
+    def _is_excused(self, handler: str, subject: str, message: str, follows_fault: bool) -> bool:
         """Whether the last failure of a handler for the object ``subject`` says nothing against the controller. For subclasses."""
         return False
 

@@ -122,12 +122,16 @@ class MachineHealth(ControllerHealth):
         is_explained = (self._has_had_fault or may_be_race) and not is_crash(logged_error)
         return not is_explained and super()._is_worth_a_warning(logged_error)
 
-    def _is_excused(self, handler: str, subject: str, message: str) -> bool:
-        """Whether a fault or a deletion explains the last failure of a kopf handler."""
+    def _is_excused(self, handler: str, subject: str, message: str, follows_fault: bool) -> bool:
+        """Whether a fault or a deletion explains the last failure of a kopf handler, or the last of a series of logged errors."""
         error = self.handler_error(handler, subject) or message
         is_deliberate = "failed temporarily" in error  # kopf's words for a ``TemporaryError``, whose message may quote an exception
         if is_crash(error) and not is_deliberate:
             return False
+        # Each client library has its own words for a broken watch, so the time decides. A program that really keeps failing logs its
+        # error again while the cluster converges, when there are no more faults.
+        if follows_fault:
+            return True
         # A deletion ends the retries before one of them can succeed.
         if subject in self.changes.deleted_keys:
             return self._has_had_fault or bool(_RACE.search(error))

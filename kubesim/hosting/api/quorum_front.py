@@ -179,6 +179,7 @@ class ProgramFront(FrontServer):
                 return
             if _shows_outage(outcome):
                 self._supervisor.faults.affected_count += 1
+                self._program.failures.on_fault()
                 self._supervisor.progress.note(self.kernel.now_ns)  # the client's back-off begins only now
             done(outcome)
 
@@ -217,6 +218,7 @@ class ProgramFront(FrontServer):
 
     def _on_connection_lost(self) -> None:
         if not self._is_closed:
+            self._program.failures.on_fault()
             if not self.has_outage:
                 self._note_outage()
             self.on_connection_lost()

@@ -113,9 +113,11 @@ class Supervisor(Simulation):
         controller.start()
 
     def _on_request(self, attempt: RequestInfo, fault: str) -> None:
-        """Count a fault that was injected into a request as activity in the cluster."""
+        """Count a fault that was injected into a request as activity in the cluster, and as a cause of its sender's errors."""
         if fault:
             self.progress.note(self.kernel.now_ns)
+            if controller := self.controllers.get(attempt.user):
+                controller.failures.on_fault()
 
     def on_response(self, attempt: RequestInfo, error: ApiError | None) -> None:
         """Notify the observers of a response that came from the apiserver rather than from a fault."""

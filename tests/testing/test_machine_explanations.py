@@ -1,0 +1,74 @@
+"""What a ``ClusterMachine`` blames on its faults."""
+
+import logging
+import time
+import warnings
+from contextlib import suppress
+
+import pytest
+
+from kubesim.testing import ClusterMachine, builders
+from kubesim.testing.strategies import RequestFault
+
+pytestmark = pytest.mark.slow
+client = pytest.importorskip("kubernetes.client")
+watch = pytest.importorskip("kubernetes.watch")
+HTTPError = pytest.importorskip("urllib3.exceptions").HTTPError
+
+
+def play(machine, steps=lambda state: None, faults=()):
+    state = machine()
+    try:
+        state.choose_seed(seed=0, shuffle_ties=False, faults=faults)
+        steps(state)
+    finally:
+        state.teardown()
+
+
+def follow_config_maps():
+    with suppress(client.ApiException, HTTPError):
+        for _ in watch.Watch().stream(client.CoreV1Api().list_namespaced_config_map, "default"):
+            pass
+
+
+def warnings_about(work, pause_seconds):
+    """Run a program that logs whenever ``work`` returns, through three crashes of the apiservers."""
+
+    def watcher():
+        while True:
+            work()
+            logging.error("the watch has ended")
+            time.sleep(pause_seconds)
+
+    class Watching(ClusterMachine):
+        nodes = 0
+        control_planes = 3
+        cluster_options = {"outage_errors": "upstream"}
+
+        def setup(self):
+            self.cluster.spawn(watcher)
+
+    def steps(state):
+        for _ in range(3):
+            state.pass_time(duration="90s")
+            state.inject(fault={"kind": "crash", "component": "kube-apiserver", "duration": "5s"})
+
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        play(Watching, steps)
+    return [str(each.message) for each in caught if "keeps failing" in str(each.message)]
+
+
+@pytest.mark.parametrize("pause_seconds", [1, 30])
+def test_a_watcher_that_recovers_from_each_fault_does_not_keep_failing(pause_seconds):
+    assert warnings_about(follow_config_maps, pause_seconds) == []
+
+
+@pytest.mark.parametrize("pause_seconds", [10, 30, 90])
+def test_a_watcher_that_also_fails_between_the_faults_keeps_failing(pause_seconds):
+    def read_missing_object():
+        with suppress(client.ApiException, HTTPError):
+            client.CoreV1Api().read_namespaced_config_map("missing", "default")
+
+    [message] = warnings_about(read_missing_object, pause_seconds)
+    assert "the watch has ended" in message
