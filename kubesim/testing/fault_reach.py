@@ -1,18 +1,44 @@
 """Follows the faults of one example of a ``ClusterMachine``.
 
-It finds the named kinds that have nothing to hit, counts the programs' requests that meet a fault, and notes who has lost a watch event.
+It finds the named kinds that have nothing to hit, counts the programs' requests that meet a fault, and notes which program has lost a
+watch event. ``LastHits`` keeps the requests that the notes of a failure name.
 """
 
+from collections import deque
 from collections.abc import Collection, Iterator
 
 from kubesim.cluster.cluster import Cluster
 from kubesim.faults import api
 from kubesim.faults.interceptor import RequestInfo
+from kubesim.kernel.time import format_duration
 from kubesim.testing.generate.fault_kinds import ROWS, never_drawn
 from kubesim.testing.generate.faults import targets_of
 from kubesim.testing.machine_record import MachineRecord
 
 COUNT_LABELS = ((10, "10 or more"), (3, "3 to 9"), (1, "1 or 2"), (0, "0"))  # each with its lowest count
+HITS_MAX = 5
+
+
+class LastHits:
+    """The last requests and watch events of the programs that a fault has hit. A printed step says only how many have passed before."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._kernel = cluster.kernel
+        self._hits: deque[tuple[int, RequestInfo, str]] = deque(maxlen=HITS_MAX)  # the time, the request and the kind of fault
+        cluster.supervisor.faults.observers.append(self.on_request)
+
+    def on_request(self, request: RequestInfo, kind: str) -> None:
+        """Record a request that a fault of this kind has hit; "" stands for none."""
+        if kind:
+            self._hits.append((self._kernel.now_ns - self._kernel.start_ns, request, kind))
+
+    def lines(self) -> Iterator[str]:
+        """Yield a line for each hit, oldest first."""
+        for time_ns, request, kind in self._hits:
+            key = "/".join(filter(None, (request.namespace, request.name)))
+            subject = key if request.name or not key else f"in {key}"  # a list has no name, nor has a create over HTTP
+            target = " ".join(filter(None, (request.verb, request.resource, subject, request.subresource)))
+            yield f"the fault {kind} hit {request.user} at {format_duration(time_ns)}: {target}"
 
 
 class FaultReach:

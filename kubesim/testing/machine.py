@@ -24,12 +24,13 @@ from kubesim.api import meta
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Nodes
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.faults.registry import all_kinds
 from kubesim.hosting.cluster.repeated_requests import RepeatedRequests
 from kubesim.testing import invariants, strategies
 from kubesim.testing.convergence import converge, has_schedule, is_hot_loop
 from kubesim.testing.endless_retries import RetryLimit
-from kubesim.testing.fault_reach import FaultReach
+from kubesim.testing.fault_reach import FaultReach, LastHits
 from kubesim.testing.generate.objects import HOSTNAME
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, initial_faults, request_faults
 from kubesim.testing.healing_machine import HealingMachine, call_hook, drawn_once, report_step, seeds
@@ -82,6 +83,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
             if kind not in all_kinds():
                 raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(all_kinds())}")
         self.__health_check: MachineHealth | None = None  # made with the cluster
+        self.__last_hits: LastHits | None = None  # made with the cluster
         self.__added_nodes: list[str] = []  # the added nodes that are still there, oldest first
         self.__added_count = 0  # how many were ever added, so that each gets a new name
         self.__is_held_back = False  # whether the cluster does nothing but retry writes that are refused for a known cause
@@ -114,12 +116,17 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         if cluster.config.is_spread:
             cluster.supervisor.repeated_requests = RepeatedRequests(cluster.supervisor)
         self.__health_check = MachineHealth(cluster)
+        self.__last_hits = LastHits(cluster)
         call_hook(self.setup)
         return cluster
 
     @cached_property
     def __request_faults(self) -> RequestFaults:
-        return RequestFaults(self.cluster)
+        return RequestFaults(self.cluster, self.__on_outage)
+
+    def __on_outage(self, write: RequestInfo, kind: str) -> None:
+        if self.__last_hits is not None:
+            self.__last_hits.on_request(write, kind)
 
     @cached_property
     def __reach(self) -> FaultReach:
@@ -335,13 +342,13 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         return [f"{names} does nothing: it has changed no object in any example so far. Do your rules apply objects that it handles?"]
 
     def __explain(self, error: BaseException) -> None:
-        """Add the controllers' last refused write and last error to the failure of this example."""
-        if self.__health_check is None:
+        """Add the controllers' last errors, and the last requests that faults have hit, to the failure of this example."""
+        if self.__health_check is None or self.__last_hits is None:
             return
         # An operator's last error is in ``last_trouble``. A reconcile function has no log, so its last exception is shown.
         functions = [each for each in self.cluster.supervisor.controllers.values() if not each.log]
         notes = [f"last error of {each.name}:\n{each.last_error}" for each in functions if each.last_error not in str(error)]
-        for note in (*notes, *self.__health_check.last_trouble()):
+        for note in (*notes, *self.__health_check.last_trouble(), *self.__last_hits.lines()):
             error.add_note(note)
 
     def teardown(self) -> None:

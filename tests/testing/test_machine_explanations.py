@@ -72,3 +72,44 @@ def test_a_watcher_that_also_fails_between_the_faults_keeps_failing(pause_second
 
     [message] = warnings_about(read_missing_object, pause_seconds)
     assert "the watch has ended" in message
+
+
+def hits_in_notes(*faults, control_planes=1):
+    def install(cluster):
+        time.sleep(1)
+        for number in range(8):
+            with suppress(Exception):
+                client.CoreV1Api().patch_namespaced_config_map(f"map-{number}", "default", {"data": {"a": "b"}})
+
+    class Failing(ClusterMachine):
+        nodes = 0
+        cluster_options = {"control_planes": control_planes}
+
+        def setup(self):
+            self.cluster.apply([builders.config_map(f"map-{number}") for number in range(8)])
+            self.cluster.spawn(install, self.cluster)
+
+        def check_converged(self):
+            raise AssertionError("incomplete")
+
+    with pytest.raises(AssertionError, match="incomplete") as failure:
+        play(Failing, faults=faults)
+    return [each for each in getattr(failure.value, "__notes__", ()) if each.startswith("the fault")]
+
+
+def test_a_failure_names_the_request_that_a_fault_has_hit():
+    assert hits_in_notes() == []
+    assert hits_in_notes(RequestFault("internal-error", after=1)) == [
+        "the fault internal-error hit install at 1s: patch configmaps default/map-1"
+    ]
+
+
+def test_a_failure_names_only_the_last_requests():
+    hits = hits_in_notes(RequestFault("internal-error", times=7))
+    assert [each.rpartition("/")[2] for each in hits] == ["map-2", "map-3", "map-4", "map-5", "map-6"]
+
+
+def test_a_failure_names_the_write_at_which_an_outage_began():
+    [hit] = hits_in_notes(RequestFault("lose-quorum", after=2), control_planes=3)
+    assert hit.startswith("the fault lose-quorum hit install")
+    assert hit.endswith("patch configmaps default/map-2")

@@ -113,15 +113,16 @@ class _ControllerRequestFault(api.Fault):
 
 
 class RequestFaults:
-    """Installs request faults in one cluster, and removes them again.
+    """Installs request faults in one cluster, and removes them again. ``on_outage`` gets the write at which one begins, and its kind.
 
     Attributes:
         begun_outages: The kind of each outage that has begun at a write.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, on_outage: Callable[[RequestInfo, str], object] = lambda *_: None) -> None:
         self.begun_outages: list[str] = []
         self._cluster = cluster
+        self._on_outage = on_outage
         self._faults = cluster.supervisor.faults
         self._outages: list[api.Fault] = []  # the armed outages, each as a rule that counts the matching requests
         self._armed: list[api.Fault] = []
@@ -160,6 +161,7 @@ class RequestFaults:
                 continue  # see ``_slow_down_etcd``
             if outage.matches(attempt.verb, attempt.resource, attempt.user, attempt.agent) and outage.decide_hit():
                 self._outages.remove(outage)
+                self._on_outage(attempt, outage.kind)
                 self._begin_outage(outage.kind)
 
     def _begin_outage(self, kind: str) -> None:
