@@ -100,7 +100,7 @@ def hits_in_notes(*faults, control_planes=1):
 def test_a_failure_names_the_request_that_a_fault_has_hit():
     assert hits_in_notes() == []
     assert hits_in_notes(RequestFault("internal-error", after=1)) == [
-        "the fault internal-error hit install at 1s: patch configmaps default/map-1"
+        "the fault internal-error hit install at 1.01s: patch configmaps default/map-1"
     ]
 
 
