@@ -3,6 +3,7 @@
 from hypothesis import strategies as st
 
 from kubesim.api import meta
+from kubesim.api.plain import copy
 from kubesim.testing import builders
 from kubesim.testing.generate.objects import (
     NAMES,
@@ -53,7 +54,7 @@ def applications(draw: st.DrawFn, names: Names = NAMES, *, namespaces: Names = N
         metadata = {"name": app, "namespace": namespace}
         spec = {"selector": {"matchLabels": {"app": app}}, **budget}
         objects.append({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata, "spec": spec})
-    return objects
+    return copy(objects)
 
 
 def _without_surge(daemon_set: Object) -> Object:

@@ -85,6 +85,11 @@ def custom_objects(definition: Any, names: Names = NAMES, *, kind: str = "", nam
     def build(name: str, body: Object) -> Object:
         return {**type_meta, "metadata": {"name": name, **({"namespace": namespace} if is_namespaced else {})}, **body}
 
+    # Hypothesis would print a result of ``st.builds`` as a call of ``build``, which cannot be pasted into a test.
+    @st.composite
+    def objects_of(draw: st.DrawFn, bodies: Objects) -> Object:
+        return copy(build(draw(names), draw(bodies)))
+
     samples = _read_examples(examples, type_meta["kind"])
     body_schema = _body_schema(version["schema"]["openAPIV3Schema"], samples)
     starts = [each for each in samples if is_accepted(each | build(each["metadata"].get("name", "a"), {}))]
@@ -92,10 +97,10 @@ def custom_objects(definition: Any, names: Names = NAMES, *, kind: str = "", nam
         cause = f"{len(samples) - len(starts)} of the examples are no valid {type_meta['kind']} of {type_meta['apiVersion']}"
         warnings.warn(f"{cause}; they are used only where the schema is open", stacklevel=2)
     if not starts:
-        return st.builds(build, names, _strategy_for(body_schema, samples)).filter(is_accepted)
+        return objects_of(_strategy_for(body_schema, samples)).filter(is_accepted)
 
     def like(example: Object) -> Objects:
-        objects = st.builds(build, names, _with_open_parts_varied(body_schema, example, samples))
+        objects = objects_of(_with_open_parts_varied(body_schema, example, samples))
         return variations(objects, body_schema, example, starts, is_accepted)
 
     return st.one_of([like(each) for each in starts]).filter(is_accepted)

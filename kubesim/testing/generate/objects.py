@@ -12,6 +12,9 @@ ones, whichever strategies draw them.
 An *engine* is a ``SchedulingEngine``, which takes these objects without an apiserver, and so without defaults or admission.
 A draw has no field that a cluster derives from another field, unless ``for_engine`` asks for it. Users edit their draws: a renamed node
 would keep its old hostname label, and the apiserver would refuse a Pod whose priority is not that of its new class.
+
+Hypothesis may print a value of ``st.builds`` or ``map``, even one inside a dict, as the call that has made it. Such a call of a private
+function cannot be pasted into a test. So each public strategy ends in a composite strategy that returns a deep copy.
 """
 
 from copy import deepcopy
@@ -21,6 +24,7 @@ from zlib import crc32
 
 from hypothesis import strategies as st
 
+from kubesim.api.plain import copy
 from kubesim.testing import builders
 from kubesim.types import Object
 
@@ -82,17 +86,17 @@ def nodes(names: Names = WORDS, *, for_engine: bool = False) -> Objects:
     )
     sizes = {"cpu": any_of("4", "1", "16"), "memory": any_of("16Gi", "2Gi", "64Gi")}
     capacities = st.fixed_dictionaries(sizes, optional={GPU: any_of("1", "4")})
-    drawn = st.builds(_node, names, labels, taints, capacities)
-    return drawn.map(_with_hostname) if for_engine else drawn
+    return _nodes(names, labels, taints, capacities, for_engine)
 
 
-def _node(name: str, labels: Object, taints: list[Object], capacity: Object) -> Object:
-    return builders.node(name, labels=labels, taints=taints, **capacity)
-
-
-def _with_hostname(node: Object) -> Object:
-    metadata = node["metadata"]
-    metadata["labels"][HOSTNAME] = metadata["name"]
+@st.composite
+def _nodes(
+    draw: st.DrawFn, names: Names, labels: Objects, taints: st.SearchStrategy[list[Object]], capacities: Objects, for_engine: bool
+) -> Object:
+    name = draw(names)
+    node = copy(builders.node(name, labels=draw(labels), taints=draw(taints), **draw(capacities)))
+    if for_engine:
+        node["metadata"]["labels"][HOSTNAME] = name
     return node
 
 
@@ -143,7 +147,7 @@ def _templates(draw: st.DrawFn, app: str, constraints: bool, restarts: tuple[str
 
 
 def _object(version: str, kind: str, name: str, spec: Object, **metadata: Any) -> Object:
-    return {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "default", **metadata}, "spec": spec}
+    return copy({"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "default", **metadata}, "spec": spec})
 
 
 def _unless_default(names: Names) -> Names | None:
@@ -182,8 +186,7 @@ def pods(names: Names = WORDS, *, constraints: bool = False, for_engine: bool = 
     ``constraints`` adds node selectors, tolerations, affinity, topology spread, priorities and GPUs.
     ``for_engine`` adds ``spec.priority`` and the request for a GPU, which a cluster sets and a ``SchedulingEngine`` does not.
     """
-    drawn = _pods(_unless_default(names), constraints)
-    return drawn.map(_as_admitted) if for_engine else drawn
+    return _pods(_unless_default(names), constraints, for_engine)
 
 
 def _as_admitted(pod: Object) -> Object:
@@ -196,10 +199,11 @@ def _as_admitted(pod: Object) -> Object:
 
 
 @st.composite
-def _pods(draw: st.DrawFn, names: Names | None, constraints: bool) -> Object:
+def _pods(draw: st.DrawFn, names: Names | None, constraints: bool, for_engine: bool) -> Object:
     template = draw(_templates(draw(any_of("web", "db")), constraints))
     name = _with_suffix(draw(WORDS), template) if names is None else draw(names)
-    return _object("v1", "Pod", name, template["spec"], **template["metadata"])
+    pod = _object("v1", "Pod", name, template["spec"], **template["metadata"])
+    return _as_admitted(pod) if for_engine else pod
 
 
 @st.composite
