@@ -15,11 +15,12 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import phase_of
 from kubesim.apiserver.requests import Request, get, update
+from kubesim.controllers.confirm import ConfirmedAbsences, Identity
 from kubesim.controllers.contract import DONE, Action, RequestBatch, Result, View
 from kubesim.controllers.daemonset import DaemonSetController
 from kubesim.controllers.daemonset.template import Template
 from kubesim.controllers.disruption import DisruptionController
-from kubesim.controllers.garbage_collector import GarbageCollector, Owner
+from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.job import ORPHAN, JobController
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.controllers.service_account import ServiceAccountController
@@ -116,11 +117,19 @@ def leaked_finalizers(faulty: bool) -> list[str]:
     return [f"{len(left)} Pods are left of Job work, which is gone"] if left else []
 
 
+class _AssumedAbsences(ConfirmedAbsences):
+    """Takes every object that the cache lacks for gone."""
+
+    def __contains__(self, identity: Identity) -> bool:
+        return True
+
+
 class _CacheTrustingCollector(GarbageCollector):
     """Deletes a dependent without asking the apiserver whether its owner exists."""
 
-    def _check_owner(self, owner: Owner) -> Sequence[Action]:
-        return self._mark_absent(owner)
+    def __init__(self) -> None:
+        super().__init__()
+        self._absent_owners = _AssumedAbsences()
 
 
 @scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner exists", OWNERS, "bug")
