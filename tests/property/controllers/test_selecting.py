@@ -30,7 +30,8 @@ NAMESPACES, LABEL_KEYS, VALUES = st.sampled_from(("one", "two")), st.sampled_fro
 KEYS = st.sampled_from(("one/a", "one/b", "one/c", "two/a"))
 LABELS = st.dictionaries(LABEL_KEYS, VALUES)
 TERMS = st.fixed_dictionaries({"key": LABEL_KEYS, "operator": st.sampled_from(("In", "NotIn")), "values": st.lists(VALUES, min_size=1)})
-SELECTORS = st.none() | st.fixed_dictionaries({"matchLabels": LABELS, "matchExpressions": st.lists(TERMS, max_size=1)})
+GIVEN_SELECTORS = st.fixed_dictionaries({"matchLabels": LABELS, "matchExpressions": st.lists(TERMS, max_size=1)})
+SELECTORS = st.none() | GIVEN_SELECTORS
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.booleans(), SELECTORS, st.none() | st.frozensets(NAMESPACES))), NAMESPACES, LABELS)
@@ -139,7 +140,7 @@ Views.TestCase.settings = settings(max_examples=100, stateful_step_count=50, dea
 TestViews = Views.TestCase
 
 
-CHANGES = st.tuples(st.sampled_from(("owners", "objects")), KEYS, st.booleans(), SELECTORS.filter(bool), LABELS, st.booleans())
+CHANGES = st.tuples(st.sampled_from(("owners", "objects")), KEYS, st.booleans(), GIVEN_SELECTORS, LABELS, st.booleans())
 
 
 @settings(max_examples=20, deadline=None)
