@@ -14,6 +14,7 @@ import pytest
 CORE_PROPERTIES = (
     "tests/property/test_store_machine.py",
     "tests/property/etcd/test_key_index.py",
+    "tests/property/etcd/test_plain_history.py",
     "tests/property/etcd/test_requests.py",
     "tests/property/etcd/test_library.py",
     "tests/property/etcd/test_leases.py",
