@@ -43,7 +43,7 @@ def warnings_about(work, pause_seconds):
     class Watching(ClusterMachine):
         nodes = 0
         control_planes = 3
-        cluster_options = {"outage_errors": "upstream"}
+        cluster_options = {"outage_errors": "upstream"}  # noqa: RUF012
 
         def setup(self):
             self.cluster.spawn(watcher)
@@ -83,7 +83,7 @@ def hits_in_notes(*faults, control_planes=1):
 
     class Failing(ClusterMachine):
         nodes = 0
-        cluster_options = {"control_planes": control_planes}
+        cluster_options = {"control_planes": control_planes}  # noqa: RUF012
 
         def setup(self):
             self.cluster.apply([builders.config_map(f"map-{number}") for number in range(8)])

@@ -27,7 +27,7 @@ def run_example(start, outage_errors="upstream"):
     class Spread(ClusterMachine):
         nodes = 0
         control_planes = 3
-        cluster_options = {"outage_errors": outage_errors}
+        cluster_options = {"outage_errors": outage_errors}  # noqa: RUF012
 
         def setup(self):
             self.cluster.apply(builders.config_map("settings"))
