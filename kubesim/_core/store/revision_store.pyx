@@ -37,7 +37,7 @@ cdef extern from "Python.h":
 
 
 cdef enum:
-    CHANGES_PER_KEY = 4  # reading one key at an old revision costs about as much as reading this many changes of the log
+    CHANGES_PER_KEY = 4  # reading one key at an old revision costs about as much as reading this many changes of the log; shrinks to 1
 
 
 class Compacted(PicklableError):
