@@ -33,6 +33,7 @@ PYTEST := $(BIN)/python -m pytest --dist worksteal --infrequent-gc
 # TESTS may name files of the long suite, which need more packages.
 TEST_TOOLS := $(STAMPS)/$(if $(TESTS),test,test-short)
 CHECKED_TESTS = $$($(BIN)/python -c 'from tests.suites import CHECKED_TESTS; print(*CHECKED_TESTS)')
+CORE_PROPERTIES = $$($(BIN)/python -c 'from tests.suites import CORE_PROPERTIES; print(*CORE_PROPERTIES)')
 # Many tests start pytest, which would otherwise compile its plugins each time.
 unexport PYTHONDONTWRITEBYTECODE
 # One set of flags for go vet and the Go tests, so that they share compiled packages. Without inlining and DWARF, a cold build is faster.
@@ -189,11 +190,11 @@ lower-bounds: build     ## run the tests with the oldest supported version of ea
 	@KUBESIM_BUILT=1 VENV=$(STAMPS)/oldest tools/venv.sh install -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf selenium
 	@$(STAMPS)/oldest/bin/python -m pytest -n $(WORKERS) --dist worksteal $(TESTS)
 
-debug: build $(STAMPS)/dev   ## build the extensions with every check and AddressSanitizer; fuzz the parsers FUZZ seconds, and run the tests
+debug: build $(STAMPS)/dev   ## build the extensions with every check and AddressSanitizer; fuzz the parsers FUZZ seconds, and run the core properties or TESTS
 	@rm -f $(STAMPS)/build  # so that the next target builds them as usual again
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
 	@$(SANITIZED) $(BIN)/python -m tests.fuzz.parsers --compiled --seconds $(FUZZ)
-	@$(SANITIZED) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(TESTS)
+	@$(SANITIZED) $(BIN)/python -m pytest -n $(SHORT_WORKERS) --dist worksteal $(or $(TESTS),--quick $(CORE_PROPERTIES))
 
 data: build             ## make kubesim/api/data again from upstream's Go modules
 	@$(BIN)/python -m tools.api_data

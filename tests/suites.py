@@ -45,6 +45,7 @@ CORE_PROPERTIES = (
     "tests/property/test_ha_control_plane.py",
     "tests/property/ha/test_leader_election.py",
     "tests/property/apiserver/test_watch_cache.py",
+    "tests/property/apiserver/test_recycled_lists.py",
     "tests/property/test_convergence.py",
     "tests/property/controllers/test_autoscaler_model.py",
     "tests/property/apiserver/test_api_races.py",
