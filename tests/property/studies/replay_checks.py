@@ -20,16 +20,14 @@ REFUSALS = (
     "no job arrives in the window",
     "are the same cost",
     "a cluster is needed for",
-    "a trace needs record=True",
     "needs a batch queue without suspend",
     "offers no decision",
     "episode_jobs is",
-    "gets elected with a watch_latency of 1s",
 )
 READING_OPTIONS = frozenset(("trace_format", "columns", "machine"))  # they need the rows, and not a ``Trace``
 SPEED_RANGES = {None: lambda job: [1], by_owner: lambda job: [2 if job["owner"] == "a" else 0.5], by_neighbours: lambda job: [1 / 3, 1]}
 # With these options, a Pod's times in the tables lag behind its work by more than ``check_time_is_conserved`` allows.
-LAGGING_OPTIONS = frozenset(("model", "kubelet", "control_planes"))
+LAGGING_OPTIONS = frozenset(("model", "kubelet"))
 UNLOGGED_OUTAGES = frozenset(("shutdown-node", "flap-node", "spot-interruption"))  # that check does not see them
 
 
