@@ -375,7 +375,8 @@ class NodeMonitor:
 
     def _may_have_unused_images(self) -> bool:
         """Whether an image is unused, or is being pulled for a Pod that may be gone."""
-        return self.agent.images.is_pulling(self.kernel.now_ns) or bool(self._unused_images())
+        is_pulling = self.agent.images.next_arrival_ns(self.kernel.now_ns) is not None
+        return is_pulling or bool(self._unused_images())
 
     def _remove_images(self, wanted: int | None, now_ns: int) -> int:
         """Remove unused images to free ``wanted`` bytes, or as many as possible if it is None. Return the bytes freed."""
