@@ -2,9 +2,11 @@
 
 from collections import Counter
 from dataclasses import fields
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
+from unittest import mock
 
 from kubesim import Cluster
 from kubesim.api.conditions import is_true
@@ -12,6 +14,7 @@ from kubesim.api.meta import is_terminating, key_of, labels_of, name_of, phase_o
 from kubesim.kernel.time import MILLISECOND, parse_duration
 from kubesim.scheduler import configure_scheduler
 from kubesim.testing.generate.steps import NAMESPACE, Step, _without_nulls, perform
+from kubesim.testing.pressure_relief import relieve_flooded_node
 from tests.property.clusters.cluster_options import CODE_OPTIONS, arguments_of
 from tests.property.clusters.cluster_steps import LOOKS, perform_step
 from tests.property.controllers.lifecycle import assert_kept
@@ -32,13 +35,25 @@ class Outcome(NamedTuple):
 
 def check_case(case):
     """Run a case twice, and compare the outcomes."""
-    first = Run(case, is_twin=False).finish()
-    twin = Run(case, is_twin=True).finish()
+    with floods_relieved():
+        first = Run(case, is_twin=False).finish()
+        twin = Run(case, is_twin=True).finish()
     if case.twin == "quiet":
         assert first.digest == twin.digest, "reading, split runs, a fork or a passive option has changed the digest"
     keys = first.end_state | twin.end_state
     differences = {key: pair for key in keys if (pair := (first.end_state.get(key), twin.end_state.get(key)))[0] != pair[1]}
     assert not differences, f"the twin ends in another state: {differences}"
+
+
+def floods_relieved():
+    """Give each new cluster, also a fork or a loaded one, ``ClusterMachine``'s answer to a loop that Kubernetes has too."""
+    initialize = Cluster.__init__
+
+    def initialize_with_relief(cluster, *arguments, **options):
+        initialize(cluster, *arguments, **options)
+        cluster.parts.kubelets.rejections.observers.append(partial(relieve_flooded_node, cluster))
+
+    return mock.patch.object(Cluster, "__init__", initialize_with_relief)
 
 
 class Run:
