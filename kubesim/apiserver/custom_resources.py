@@ -106,8 +106,9 @@ class CustomResources:
         if self.served.pop(definition["metadata"]["name"], None) is not None:
             self._stop_serving(definition["metadata"]["name"])
             self._notify()
-        for other in list(self.known.values()):  # a name may be free now
-            self._on_definition(other)
+        for other in list(self.known.values()):
+            if not conditions.is_true(other, "NamesAccepted"):  # the name that it waits for may be free now
+                self._on_definition(other)
 
     def _call_webhook(self, definition: Object, objects: Sequence[Object], api_version: str) -> Generator[Any, Any, list[Object]]:
         """Convert objects to another version through the CRD's webhook. Raises ApiError 500.
