@@ -58,6 +58,11 @@ def own_write(cluster):
     cluster.add_controller("ConfigMap", lambda client, namespace, name: touch(client, name, version_of(client, name)))
 
 
+def write_that_lands_late(cluster):
+    cluster.inject("slow", verb="patch", delay="5ms")
+    own_write(cluster)
+
+
 def write_through_the_cluster(cluster):
     cluster.add_controller("ConfigMap", lambda client, namespace, name: touch(cluster, name, version_of(client, name)))
 
@@ -87,7 +92,8 @@ def rapid_poll(cluster):
 
 
 @pytest.mark.parametrize(
-    "add", [own_write, write_through_the_cluster, only_timestamps, write_in_a_mapping, two_controllers_fight, rapid_poll]
+    "add",
+    [own_write, write_that_lands_late, write_through_the_cluster, only_timestamps, write_in_a_mapping, two_controllers_fight, rapid_poll],
 )
 def test_a_real_hot_loop_is_reported(add, low_limit):
     cluster = Cluster(nodes=1)

@@ -29,8 +29,8 @@ from kubesim.types import Object
 Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]  # maps a watched object to the (namespace, name) pairs to reconcile
 WORK = "the reconcile"
 HOT_LOOP_GAP_NS = 50 * MILLISECOND
-# Reconciles of one object, each within HOT_LOOP_GAP_NS of the previous one, are a hot loop once this many may have caused the next: by a
-# write, or by a rapid requeue. The others only follow the cluster, so their number grows with its size.
+# This many reconciles of one object, each within HOT_LOOP_GAP_NS of the previous one, are a hot loop. A reconcile counts only if it may
+# have caused the next, by a write or a rapid requeue. The others only follow the cluster, so their number grows with its size.
 HOT_LOOP_RECONCILES = 5_000
 
 
@@ -177,9 +177,10 @@ class Reconciler(Program):
             if queue:
                 self.wakeup.set()
         if not connection.is_closed:
-            delay_ns = self._requeue(key, result, changes_before, has_failed=connection.transient_error_count > error_count)
-            has_written = self._supervisor.progress.write_count != writes_before
-            self._check_hot_loop(key, may_cause_next=has_written or 0 < delay_ns < HOT_LOOP_GAP_NS)
+            has_failed = connection.transient_error_count > error_count
+            delay_ns = self._requeue(key, result, changes_before, has_failed)
+            may_have_written = has_failed or self._supervisor.progress.write_count != writes_before  # a write may land after its timeout
+            self._check_hot_loop(key, may_cause_next=may_have_written or 0 < delay_ns < HOT_LOOP_GAP_NS)
 
     def _is_live(self, connection: Connection, key: str) -> bool:
         """Return whether the object exists and is not terminating. Otherwise a success does not show that an earlier error is fixed."""
@@ -190,7 +191,7 @@ class Reconciler(Program):
         """Requeue a key according to the result of its reconcile: True retries with back-off, and a duration requeues after that time.
 
         ``changes_before`` is ``_change_count`` from before the reconcile. ``has_failed`` means that an API request had a transient error.
-        Return the duration, or 0 if the result is none.
+        Return the duration in nanoseconds, or 0 for any other result.
         """
         now_ns, requeue = self.kernel.now_ns, self._requeues.get(key)
         is_idle_poll = False
