@@ -18,9 +18,9 @@ from kubesim import Cluster
 
 BULK_WORDS = list(ROWS)
 SIZES = (1200, 5000)
-GROWTH_MAX = 1.25  # of any cost for each object
-CHANCE_CPU_SECONDS = 0.1
-CHANCE_VIRTUAL_SECONDS = 10  # if a Pod happens to pull an image, the next status of its node follows so much later
+GROWTH_MAX = 1.25  # the factor by which a cost per object may grow from the small size to the large one
+SLACK_CPU_SECONDS = 0.1
+SLACK_VIRTUAL_SECONDS = 10  # if a Pod happens to pull an image, the next status of its node follows so much later
 SECONDS_PER_WRITE = 0.01  # a controller sends 100 updates a second (--kube-api-qps)
 ROUND_TRIP_SECONDS = 0.03  # with three control planes, the loop over the objects waits for each response
 # These operations take one node after another, each in so many virtual seconds.
@@ -64,7 +64,7 @@ def excesses(small: Cost, large: Cost) -> list[str]:
     """Return a sentence for each count that grows too fast. Unlike CPU time, these are the same in every run."""
     found = []
     seconds_each = SERIAL_SECONDS.get(large.operation, 0) + ROUND_TRIP_SECONDS
-    allowed_seconds = CHANCE_VIRTUAL_SECONDS + seconds_each * large.size + SECONDS_PER_WRITE * large.writes
+    allowed_seconds = SLACK_VIRTUAL_SECONDS + seconds_each * large.size + SECONDS_PER_WRITE * large.writes
     if large.virtual_seconds > small.virtual_seconds + allowed_seconds:
         found.append(f"{large.operation} takes {small.virtual_seconds:,.1f} and then {large.virtual_seconds:,.1f} virtual seconds")
     for count in ("writes", "reconciles"):
@@ -76,7 +76,7 @@ def excesses(small: Cost, large: Cost) -> list[str]:
 
 
 def _timed_costs(row: Row, size: int, seed: int) -> list[Cost]:
-    """Python's garbage collector is off, since a full collection would fall on any one operation."""
+    """Run a row with Python's garbage collector off, since a full collection would fall on any one operation."""
     gc.collect()
     gc.disable()
     try:
@@ -92,7 +92,7 @@ def judge_bulk(words: Sequence[str], size: int | None, seed: int) -> Iterator[tu
         _timed_costs(ROWS[name], 8, seed)  # imports do not count
         for small, large in zip(*[_timed_costs(ROWS[name], each, seed) for each in sizes]):
             problems = excesses(small, large)
-            if large.cpu_seconds > GROWTH_MAX * small.cpu_seconds * large.size / small.size + CHANCE_CPU_SECONDS:
+            if large.cpu_seconds > GROWTH_MAX * small.cpu_seconds * large.size / small.size + SLACK_CPU_SECONDS:
                 problems.append("its CPU time grows faster than its size")
             costs = f"{small.cpu_seconds:.2f} CPU s for {small.size:,}, {large.cpu_seconds:.2f} for {large.size:,}"
             yield not problems, "; ".join([f"{name} {large.operation}: {costs}", *problems])

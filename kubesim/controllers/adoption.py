@@ -1,6 +1,7 @@
 """Indexes that match objects without a controller (*orphans*) to the workloads that may adopt them, in both directions.
 
-Upstream tests every workload of the namespace for each orphan, and every orphan in each sync. Orphan Pods are in ``OwnedPods``.
+Upstream tests every workload of the namespace for each orphan, and every orphan in each sync. The index of orphan Pods is not here, but
+in ``OwnedPods``.
 """
 
 from collections.abc import Callable
@@ -24,7 +25,7 @@ def selector_of(owner: Object) -> Selector:
 
 @reads_fields("metadata.ownerReferences", "metadata.labels")
 def orphans_by_label(obj: Object) -> list[str]:
-    """The function of the index "orphan", which ``View.orphans`` reads."""
+    """Index function: the namespace and the labels of an object without a controller. ``View.orphans`` reads it as "orphan"."""
     return [] if controller_uid_of(obj) else by_namespace_and_label(obj)
 
 

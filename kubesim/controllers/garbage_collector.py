@@ -66,7 +66,7 @@ class GarbageCollector(ControllerBase):
             return self._absent_owners.finish(key)
         graph = view.derived(OwnerGraph)
         if task == "orphan":
-            return _orphan(resource, obj, graph, view)  # these keys ask for no owner
+            return _orphan(resource, obj, graph, view)  # an orphan task never calls ``ask``, so it needs no ``finish``
         if is_waiting_for_dependents(obj):
             return self._absent_owners.finish(key, _wait_for_dependents(resource, obj, graph))
         if is_terminating(obj):

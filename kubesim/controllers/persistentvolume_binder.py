@@ -172,14 +172,14 @@ def _find_volume(claim: Object, view: View) -> Sequence[Action]:
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
     delayed = waits_for_consumer(storage_class)
-    free = view.derived(AvailableVolumes)
-    if free.has_chosen(claim):  # an earlier sync has failed after its first write, and must go on with the same PV
+    available = view.derived(AvailableVolumes)
+    if available.has_chosen(claim):  # an earlier sync has failed after its first write, and must go on with the same PV
         return [Requeue()]
     prebound = view.indexed(VOLUMES, "claim", key_of(claim)).values()
-    volume = best_match(claim, prebound if delayed else [*prebound, *free.candidates(claim)], delayed)
+    volume = best_match(claim, prebound if delayed else [*prebound, *available.candidates(claim)], delayed)
     if volume is not None:
         return bind(volume, claim, view)
-    if not delayed and free.may_return(class_name):  # if that write fails, no event would wake this claim
+    if not delayed and available.may_return(class_name):  # if another claim's write fails, no event would wake this one
         return [Requeue()]
     if claim["spec"].get("storageClassName") is None and BETA_CLASS not in annotations_of(claim):
         default = default_storage_class(view.list(CLASSES))
@@ -266,13 +266,13 @@ def bind(volume: Object, claim: Object, view: View) -> Sequence[Action]:
     updated = _with_claim(volume, claim)
     if updated is volume:
         return write_volume_status(volume)
-    free = view.derived(AvailableVolumes)
-    if free.is_chosen(volume):  # the cached PV is out of date, so the write would get a conflict
+    available = view.derived(AvailableVolumes)
+    if available.is_chosen(volume):  # the cached PV is out of date, so the write would get a conflict
         return [Requeue()]
-    choice = free.choose(volume, claim)
+    choice = available.choose(volume, claim)
 
     def on_response(_: Request, response: Object | ApiError) -> Sequence[Action]:
-        free.on_response(choice, response)
+        available.on_response(choice, response)
         return ()
 
     return [RequestBatch([update(VOLUMES, updated)], on_success=write_volume_status, on_response=on_response)]

@@ -5,8 +5,8 @@ the loop of one key soon, but would take hours for hundreds of keys. This limit 
 one of each round.
 """
 
-# A loop must pass both limits. So one key may count down for as long as the kernel allows, and any number of keys may take many steps.
-ROUNDS_MAX = 1_000  # the longest chain of a built-in controller is that of a claim with 256 stale reservations
+# A loop must exceed both limits. So one key may requeue itself as often as the kernel allows, and any number of keys ROUNDS_MAX times.
+ROUNDS_MAX = 1_000  # a built-in controller needs the most rounds for a ResourceClaim with 256 stale reservations: one for each
 RECONCILES_MAX = 500_000
 
 
@@ -20,7 +20,7 @@ class Rounds:
         self._reconcile_count = 0
 
     def has_progressed(self, now_ns: int, key_count: int) -> bool:
-        """Whether time has passed, or fewer keys are left than at first. A queue cannot get shorter without end."""
+        """Whether time has passed, or fewer keys are left than at first. The count then starts again; a queue cannot shrink for ever."""
         return now_ns != self._start_ns or key_count < self._first_key_count
 
     def add(self, key_count: int) -> None:
@@ -30,5 +30,5 @@ class Rounds:
 
     @property
     def are_endless(self) -> bool:
-        """Whether the rounds have passed both limits."""
+        """Whether the rounds have exceeded both limits."""
         return self.count > ROUNDS_MAX and self._reconcile_count > RECONCILES_MAX

@@ -45,13 +45,13 @@ class AvailableVolumes:
     def __init__(self, caches: Caches) -> None:
         informer = caches.informer(VOLUMES)
         self._volumes = informer.objects
-        # Each volume is in the pool of its class (with the label None), and in the pool of its class and each of its labels.
+        # Each volume is in the pool (class, None), and in the pool (class, label) for each of its labels.
         self._pools: dict[tuple[str, Label | None], dict[Modes, list[SizedVolume]]] = {}
         self._arrivals: dict[str, int] = {}  # by name: the order in which the volumes have become unclaimed in their class
         self._next_arrival = count()
         self._choices: dict[str, Choice] = {}  # by the volume's name
-        self._choosing_claims: Counter[str] = Counter()  # by uid: the choices of each claim
-        self._unanswered: Counter[str] = Counter()  # by class: the choices whose write has had no response yet
+        self._choice_counts: Counter[str] = Counter()  # by the claim's uid
+        self._unanswered_counts: Counter[str] = Counter()  # by class: the choices whose write has had no response yet
         informer.add_keyed_handler(self._on_volume)
 
     def candidates(self, claim: Object) -> list[Object]:
@@ -60,8 +60,8 @@ class AvailableVolumes:
         labels: Sequence[Label | None] = selector.pairs
         pools = [self._pools.get((class_of(claim), label), {}) for label in labels or [None]]
         smallest_pool = min(pools, key=lambda pool: sum(map(len, pool.values())))
-        firsts = [self._first_match(volumes, size_of(claim), selector) for volumes in smallest_pool.values()]
-        in_order_of_arrival = sorted(filter(None, firsts), key=lambda each: each.arrival)
+        first_matches = [self._first_match(volumes, size_of(claim), selector) for volumes in smallest_pool.values()]
+        in_order_of_arrival = sorted(filter(None, first_matches), key=lambda each: each.arrival)
         return [self._volumes[each.name] for each in in_order_of_arrival]
 
     def _first_match(self, volumes: list[SizedVolume], size_bytes: int, selector: Selector) -> SizedVolume | None:
@@ -76,31 +76,31 @@ class AvailableVolumes:
 
     def has_chosen(self, claim: Object) -> bool:
         """Whether a volume was chosen for the claim, and the cache does not show that yet."""
-        return uid_of(claim) in self._choosing_claims
+        return uid_of(claim) in self._choice_counts
 
     def may_return(self, class_name: str) -> bool:
         """Whether a chosen volume of this class may still become free again, because its write has had no response."""
-        return class_name in self._unanswered
+        return class_name in self._unanswered_counts
 
     def choose(self, volume: Object, claim: Object) -> Choice:
         """Take a cached volume out of the index. The caller must pass the response to its write to ``on_response``."""
         self._remove(volume)
         choice = self._choices[name_of(volume)] = Choice(volume, uid_of(claim))
-        self._choosing_claims[choice.claim_uid] += 1
-        self._unanswered[class_of(volume)] += 1
+        self._choice_counts[choice.claim_uid] += 1
+        self._unanswered_counts[class_of(volume)] += 1
         return choice
 
     def on_response(self, choice: Choice, response: Object | ApiError) -> None:
         """Put a chosen volume back if its write has failed or has changed nothing, since the informer then reports no new version."""
         volume = choice.volume
-        _decrement(self._unanswered, class_of(volume))
+        _decrement(self._unanswered_counts, class_of(volume))
         is_unchanged = isinstance(response, ApiError) or response["metadata"]["resourceVersion"] == volume["metadata"]["resourceVersion"]
         if is_unchanged and self._choices.get(name_of(volume)) is choice:
             self._forget_choice(name_of(volume))
             self._add(volume)
 
     def _forget_choice(self, name: str) -> None:
-        _decrement(self._choosing_claims, self._choices.pop(name).claim_uid)
+        _decrement(self._choice_counts, self._choices.pop(name).claim_uid)
 
     def _on_volume(self, name: str, old: Object | None, new: Object | None) -> None:
         # Any new version ends a choice: either it is the binder's write, or that write will get a conflict.
@@ -134,7 +134,7 @@ class AvailableVolumes:
 
 
 def _pool_keys(volume: Object) -> Iterator[tuple[str, Label | None]]:
-    """Yield the pools of a volume. One that is not free has none."""
+    """Yield the keys of the pools that a volume belongs in. A volume that is not free belongs in none."""
     if volume["spec"].get("claimRef") is None and phase_of(volume) == "Available" and not is_terminating(volume):
         for label in (None, *labels_of(volume).items()):
             yield class_of(volume), label
