@@ -1,41 +1,38 @@
-"""A node's eviction manager, image garbage collector and OOM killer.
+"""A node's eviction manager. It also tells the node's image garbage collector and OOM killer when the usage changes.
 
 Upstream checks the thresholds every 10 s. Here checks happen at the same ticks, but only at those where something can change. That is
 possible because each container's usage is a known function of time (a ``Curve``), from which the moment of crossing a threshold is
 computed. So steady usage costs nothing. A node has no monitor at all until a container has a usage curve, a fault uses up memory or disk,
 or images fill a large part of the disk.
 
-A skipped check is one that would find the same thresholds met as the last, and do nothing. It counts as made before any other event of its
-instant.
+A check is skipped if it would find the same thresholds met as the last one, and do nothing. It still counts as an observation of the
+pressure, made before any other event of its instant.
 
 Pressure is *steady* once a check has found no Pod to evict, for as long as the same thresholds are due and no usage curve changes. Unlike
 upstream, a Pod that arrives then is not evicted: its DaemonSet would replace it without end.
 
-Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
+Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go.
 """
 
 from collections.abc import Collection
 
-from kubesim.api import quantity
 from kubesim.api.curve import NEVER_NS, Curve, first_at_least
-from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, PRIORITY_NORMAL
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.contract import Node, Worker
-from kubesim.kubelet.eviction import images as image_gc
 from kubesim.kubelet.eviction import ranking, thresholds
-from kubesim.kubelet.eviction.limits import exceeded_limit_message, has_limits, oom_score_adjust, request_of
+from kubesim.kubelet.eviction.image_collector import ImageCollector
+from kubesim.kubelet.eviction.limits import exceeded_limit_message, has_limits, request_of
+from kubesim.kubelet.eviction.oom_killer import OomKiller
 from kubesim.kubelet.eviction.pressure import PRESSURE_MESSAGES
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observation, Threshold
-from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, TrackedContainer
+from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, TrackedContainer, capacity_of
 
 HARD_GRACE_NS = SECOND  # the termination grace period of a Pod that is evicted for a hard threshold or a storage limit
 # After an eviction, the manager polls until the Pod has terminated, for at most 30 s, before it checks the thresholds again.
 CLEANUP_NS_MAX = 30 * SECOND
 CLEANUP_POLL_NS = SECOND
-IMAGE_GC_FAILED_MESSAGE = (
-    "Failed to garbage collect required amount of images. Attempted to free %d bytes, but only found %d bytes eligible to free."
-)
 
 
 class NodeMonitor:
@@ -55,9 +52,10 @@ class NodeMonitor:
         self._last_observed_ns: dict[str, int] = {}  # by condition: the last check that found one of its thresholds met
         self._evicted: Worker | None = None  # the Pod whose termination the next check waits for
         self._evicted_ns = 0
-        self._check_timer = self._oom_timer = self._image_gc_timer = 0  # timer handles; 0 if no timer is set
-        self._check_ns = self._image_gc_ns = 0  # when these timers are due
-        self._image_gc_failed = False
+        self._check_timer = 0  # a timer handle; 0 if no timer is set
+        self._check_ns = 0  # when that timer is due
+        self._image_collector = ImageCollector(agent, self.usage, self.reschedule)
+        self._oom_killer = OomKiller(agent, self.usage, self.reschedule)
 
     # Changes of usage
 
@@ -81,7 +79,7 @@ class NodeMonitor:
         if worker is self._evicted:
             polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)  # rounded up
             self._check_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
-        if self._due_thresholds or self._image_gc_failed:  # its images may now be removed
+        if self._due_thresholds or self._image_collector.has_failed:  # its images may now be removed
             self.reschedule()
 
     def resume(self, conditions: Collection[str]) -> None:
@@ -100,9 +98,10 @@ class NodeMonitor:
 
     def reset(self) -> None:
         """Drop all state and timers, because the node has lost power."""
-        for handle in (self._check_timer, self._oom_timer, self._image_gc_timer):
-            self.kernel.cancel(handle)
-        self._check_timer = self._oom_timer = self._image_gc_timer = 0
+        self.kernel.cancel(self._check_timer)
+        self._check_timer = 0
+        self._oom_killer.cancel()
+        self._image_collector.cancel()
         self.usage.running.clear()
         self._met_since = {}
         self._due_thresholds = []
@@ -115,8 +114,7 @@ class NodeMonitor:
 
     def capacity(self, resource: str) -> int:
         """The node's capacity of a resource; 0 if its status has none."""
-        text = (self.agent.node["status"].get("capacity") or {}).get(resource)
-        return 0 if text is None else quantity.value(text)
+        return capacity_of(self.agent.node, resource)
 
     def observe(self, time_ns: int) -> dict[str, Observation]:
         """The available amount and the capacity for each eviction signal."""
@@ -144,8 +142,8 @@ class NodeMonitor:
             return
         self.usage.images_bytes = self.agent.images.total_bytes
         now_ns = self.kernel.now_ns
-        self._schedule_oom_kill(now_ns)
-        self._schedule_image_gc(now_ns)
+        self._oom_killer.schedule(now_ns)
+        self._image_collector.schedule(now_ns)
         if self._evicted is None:
             self._schedule_check(now_ns)
 
@@ -156,7 +154,7 @@ class NodeMonitor:
         change_ns = self._next_change_ns(now_ns)
         if self._needs_every_check(now_ns):
             # These checks may go on for ever, so they alone do not keep the cluster from counting as idle.
-            is_awaited = change_ns < NEVER_NS or self._image_gc_timer
+            is_awaited = change_ns < NEVER_NS or self._image_collector.is_scheduled
             self._check_at(self._next_tick(now_ns), PRIORITY_NORMAL if is_awaited else PRIORITY_BACKGROUND)
         elif change_ns < NEVER_NS:
             self._check_at(self._next_tick(change_ns))
@@ -183,7 +181,7 @@ class NodeMonitor:
         if self._met_since and self.usage.is_changing(self._last_tick(now_ns)):
             return True
         reclaims_disk = bool(self._due_thresholds) and RESOURCES[self._due_thresholds[0].signal] == DISK
-        return reclaims_disk and self._may_have_unused_images()
+        return reclaims_disk and self._image_collector.may_have_unused_images()
 
     def _observed_conditions(self) -> set[str]:
         """The conditions of the thresholds that the last check found met."""
@@ -268,7 +266,7 @@ class NodeMonitor:
         if not self._steady_thresholds:
             self.agent.event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {resource}")
         if resource == DISK:
-            self._remove_images(None, now_ns)  # None removes all that may be removed
+            self._image_collector.remove(None, now_ns)  # None removes all that may be removed
             observations = self.observe(now_ns)
             if not thresholds.met(self._applicable_thresholds(), observations, enforce_reclaim=True):
                 return None
@@ -334,84 +332,3 @@ class NodeMonitor:
             return 1 if exceeded_limit_message(worker, containers, time_ns) else 0
 
         return first_at_least(exceeds_limit, slope_change_times, now_ns, 1)  # the first time at which the function reaches 1
-
-    # Images
-
-    def _schedule_image_gc(self, now_ns: int) -> None:
-        if self._image_gc_timer and self._image_gc_ns == now_ns:  # the collection of this instant has yet to run
-            return
-        self.kernel.cancel(self._image_gc_timer)
-        self._image_gc_timer = 0
-        capacity = self.capacity(DISK)
-        if not capacity:
-            return
-        full_ns = self.usage.time_of_reaching(DISK, now_ns, image_gc.usage_at_high_threshold(capacity, self.config.image_gc_high_percent))
-        would_fail_again = self._image_gc_failed and full_ns == now_ns and not self._may_have_unused_images()
-        if full_ns < NEVER_NS and not would_fail_again:
-            start_ns, period_ns = self.agent.registered_ns, self.config.image_gc_period_ns
-            # The first tick of the collection period that is at or after ``full_ns``, and later than now.
-            self._image_gc_ns = start_ns + ((max(full_ns - 1, now_ns) - start_ns) // period_ns + 1) * period_ns
-            self._image_gc_timer = self.kernel.at(self._image_gc_ns, self._collect_images, priority=PRIORITY_LATE)  # after a check
-
-    def _collect_images(self) -> None:
-        self._image_gc_timer = 0
-        now_ns = self.kernel.now_ns
-        capacity, config = self.capacity(DISK), self.config
-        available = capacity - self.usage.total(DISK, now_ns)
-        wanted_bytes = image_gc.bytes_to_free(capacity, available, config.image_gc_high_percent, config.image_gc_low_percent)
-        freed_bytes = self._remove_images(wanted_bytes, now_ns) if wanted_bytes > 0 else 0
-        failed = freed_bytes < wanted_bytes
-        if failed:
-            self.agent.event("Warning", "FreeDiskSpaceFailed", IMAGE_GC_FAILED_MESSAGE % (wanted_bytes, freed_bytes))
-            if self._image_gc_failed:
-                self.agent.event("Warning", "ImageGCFailed", IMAGE_GC_FAILED_MESSAGE % (wanted_bytes, freed_bytes))
-        self._image_gc_failed = failed
-        self.reschedule()
-
-    def _unused_images(self) -> list[image_gc.UnusedImage]:
-        live_workers = (worker for worker in self.agent.workers.values() if not worker.state.done)
-        used = {container.image for worker in live_workers for container in worker.state.parsed.containers}
-        return [image for image in self.agent.images.gc_candidates(self.kernel.now_ns) if image.name not in used]
-
-    def _may_have_unused_images(self) -> bool:
-        """Whether an image is unused, or is being pulled for a Pod that may be gone."""
-        is_pulling = self.agent.images.next_arrival_ns(self.kernel.now_ns) is not None
-        return is_pulling or bool(self._unused_images())
-
-    def _remove_images(self, wanted: int | None, now_ns: int) -> int:
-        """Remove unused images to free ``wanted`` bytes, or as many as possible if it is None. Return the bytes freed."""
-        names, freed_bytes = image_gc.choose_for_removal(self._unused_images(), wanted, now_ns, self.config.image_gc_age_ns_min)
-        for name in names:
-            self.agent.images.remove_image(name)
-        if names:
-            self.agent.images_changed(now_ns)
-        self.usage.images_bytes = self.agent.images.total_bytes
-        return freed_bytes
-
-    # Out of memory
-
-    def _schedule_oom_kill(self, now_ns: int) -> None:
-        self.kernel.cancel(self._oom_timer)
-        self._oom_timer = 0
-        capacity = self.capacity(MEMORY)
-        if capacity and self.usage.running:
-            time_ns = self.usage.time_of_reaching(MEMORY, now_ns, capacity)
-            if time_ns < NEVER_NS:
-                self._oom_timer = self.kernel.at(time_ns, self._oom_kill)
-
-    def _oom_kill(self) -> None:
-        """OOM-kill the container with the highest score, as the node's Linux kernel would."""
-        self._oom_timer = 0
-        now_ns, capacity = self.kernel.now_ns, self.capacity(MEMORY)
-        if not self.agent.alive or self.usage.total(MEMORY, now_ns) < capacity:
-            return
-        memory_users = [each for each in self.usage.running.values() if each.used(MEMORY, now_ns)]
-        if not memory_users:
-            return
-        # Linux's score: the share of the node's memory in thousandths, plus oom_score_adj.
-        victim = max(memory_users, key=lambda each: each.used(MEMORY, now_ns) * 1000 // capacity + oom_score_adjust(each, capacity))
-        name = victim.worker.state.parsed.containers[victim.index].name
-        pid = 1 + victim.worker.state.containers[victim.index].started_ns % 32767  # made up, but deterministic
-        self.agent.event("Warning", "SystemOOM", f"System OOM encountered, victim process: {name}, pid: {pid}")
-        victim.worker.kill_for_memory(victim.index)
-        self.reschedule()

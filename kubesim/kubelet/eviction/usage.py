@@ -8,11 +8,19 @@ Images, writable layers and emptyDir volumes share one file system.
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from kubesim.api import quantity
 from kubesim.api.curve import Curve, first_at_least
 from kubesim.kubelet.contract import Worker
+from kubesim.types import Object
 
 MEMORY, DISK = "memory", "ephemeral-storage"
 PAGE_BYTES = 4096  # usage is rounded down to whole pages
+
+
+def capacity_of(node: Object, resource: str) -> int:
+    """Return a Node's capacity of a resource; 0 if its status has none."""
+    text = (node["status"].get("capacity") or {}).get(resource)
+    return 0 if text is None else quantity.value(text)
 
 
 @dataclass(slots=True, eq=False)

@@ -28,12 +28,12 @@ class PlainMonitor(NodeMonitor):
     def reschedule(self):
         self.usage.images_bytes = self.agent.images.total_bytes
         if self.agent.alive:
-            self._schedule_oom_kill(self.kernel.now_ns)
+            self._oom_killer.schedule(self.kernel.now_ns)
 
     def collect(self):
         self.kernel.after(self.config.image_gc_period_ns, self.collect, priority=PRIORITY_LATE)
         if self.agent.alive:
-            self._collect_images()
+            self._image_collector.collect()
 
     def tick(self):
         self.kernel.after(self.config.eviction_monitor_ns, self.tick, priority=PRIORITY_EARLY)
@@ -70,7 +70,7 @@ class PlainMonitor(NodeMonitor):
 
     def reclaim(self, threshold, now_ns):
         if thresholds.RESOURCES[threshold.signal] == DISK:
-            self._remove_images(None, now_ns)
+            self._image_collector.remove(None, now_ns)
             if not thresholds.met(self._thresholds, self.observe(now_ns), enforce_reclaim=True):
                 return
         if not self.is_steady:  # the deviation: under steady pressure, a Pod that arrives stays
