@@ -6,7 +6,7 @@ copy. An *obstacle* is a sentence that says why a copy cannot be made, and is em
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, Self, Unpack
@@ -28,7 +28,7 @@ from kubesim.errors import ForkError
 from kubesim.forking.branching import Branching
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
-from kubesim.scheduler import SchedulerConfig, configure_scheduler, with_release
+from kubesim.scheduler import Plugin, SchedulerConfig, configure_scheduler, with_release
 from kubesim.snapshot.model import BYTES_MAX, DumpSource, Snapshot, SnapshotError
 from kubesim.types import Object
 
@@ -264,7 +264,7 @@ def capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
 
 
 def _capture_scheduler(config: ClusterConfig, snapshot: Snapshot) -> None:
-    """Save the scheduler's plain options, and do not ask for ``scheduler_config`` if the other options lead to the same settings.
+    """Save ``tie_break`` and ``backlog``, and let ``load`` ask for ``scheduler_config`` only if it has further settings.
 
     An option that was not given is left out where possible, since it would override the configuration that ``load`` gets.
     """
@@ -272,12 +272,19 @@ def _capture_scheduler(config: ClusterConfig, snapshot: Snapshot) -> None:
     if scheduler is None:
         return
     values = {"tie_break": scheduler.tie_break, "backlog": scheduler.backlog}
-    rebuilt = configure_scheduler(None, config.scheduler_plugins, scheduler.tie_break, scheduler.backlog)
-    if scheduler == with_release(rebuilt, scheduler.release):
+    if _is_default_with(scheduler, config.scheduler_plugins) or _is_default_with(scheduler, ()):
         snapshot.unsaved_options.remove("scheduler_config")
         default = SchedulerConfig()
         snapshot.options |= {name: value for name, value in values.items() if value != getattr(default, name)}
+        disabled = (plugin.name for plugin in config.scheduler_plugins if not scheduler.enables(plugin.name))
+        snapshot.warn("these plugins did not run, but will after loading unless scheduler_config is passed again", disabled)
     snapshot.options |= {name: values[name] for name in config.scheduler_overrides}
+
+
+def _is_default_with(scheduler: SchedulerConfig, plugins: Sequence[type[Plugin]]) -> bool:
+    """Whether the scheduler is the default one with ``plugins`` added, apart from its ``tie_break``, ``backlog`` and release."""
+    rebuilt = configure_scheduler(None, plugins, scheduler.tie_break, scheduler.backlog)
+    return scheduler == with_release(rebuilt, scheduler.release)
 
 
 def _mutable_state(obj: dict[str, Any]) -> tuple[object, ...]:
