@@ -87,8 +87,8 @@ class ClusterConfig:
     controllers: str = "*"
     local_apiserver: bool = False  # whether each scheduler and controller manager uses its host's apiserver, not the load balancers
     outage_errors: str = "status"  # what the HTTP requests of programs get during an outage of several control planes
-    # The next two only record what was given. Its effect is in ``scheduler`` and ``nodes``.
-    scheduler_overrides: tuple[str, ...] = field(default=(), compare=False)  # which of the options ``tie_break`` and ``backlog``
+    # The next two only record the options as they were given. They have already taken effect in ``scheduler`` and ``nodes``.
+    scheduler_overrides: tuple[str, ...] = field(default=(), compare=False)  # which of ``tie_break`` and ``backlog`` were given
     zones: int = field(default=0, compare=False)
 
     def __setstate__(self, state: dict[str, object] | list[object]) -> None:

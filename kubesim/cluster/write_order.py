@@ -11,24 +11,24 @@ from kubesim.apiserver.registry import Resource
 
 
 class WriteOrder:
-    """Follows the reports from now on, for one reader of ``resource``. ``store`` returns a store with each acknowledged write."""
+    """Tracks which revisions one watch of ``resource`` has seen. ``store`` returns a store that has every acknowledged write."""
 
     def __init__(self, store: Callable[[], RevisionStore], resource: Resource) -> None:
         self._store = store
         self._key_range = resource.whole_range
-        self._revision = store().revision  # the reader has all changes up to this one
+        self._revision = store().revision  # the watch has seen all changes up to this revision
 
     def is_late(self, revision: int) -> bool:
-        """Whether the reader has the write of this revision already."""
+        """Whether the report of this revision comes too late, because the watch has already seen its write."""
         return revision <= self._revision
 
     def advance(self, revision: int) -> list[Change]:
-        """Take note of a report that is not late, and return the resource's earlier changes that nobody has reported."""
+        """Move on to a reported revision that is not late. Return the resource's changes before it that the watch has not seen."""
         known_revision = self._revision
         self._revision = revision
         if revision == known_revision + 1:
             return []
         store = self._store()
         start, end = self._key_range
-        changes = store.changes(max(known_revision, store.compact_revision - 1))
+        changes = store.changes(max(known_revision, store.compact_revision - 1))  # compacted changes cannot be read
         return [change for change in changes if change.mod_revision < revision and start <= change.key < end]

@@ -197,7 +197,7 @@ class NodeStatus:
             self._agent.link.send(self._patch(fields).trusted(), self._on_patched)
 
     def images_changed(self, done_ns: int) -> None:
-        """Write the images in the first report after ``done_ns``. An earlier report that is due schedules that one."""
+        """Write the images in the first report after ``done_ns``. If an earlier report is pending, it schedules this one when it runs."""
         if self._agent.kubelets.config.report_images:
             self._schedule_report(done_ns)
 
