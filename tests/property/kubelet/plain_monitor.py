@@ -14,9 +14,17 @@ class PlainMonitor(NodeMonitor):
     def __init__(self, agent):
         super().__init__(agent)
         self.timer = 0
+        self.tick_timer = 0
+        self.collect_timer = 0
         self.reset()
-        self.kernel.after(self.config.eviction_monitor_ns, self.tick, priority=PRIORITY_EARLY)
-        self.kernel.after(self.config.image_gc_period_ns, self.collect, priority=PRIORITY_LATE)
+        self.start_ticking()
+
+    def start_ticking(self):
+        self.start_ns = self.agent.registered_ns
+        self.kernel.cancel(self.tick_timer)
+        self.kernel.cancel(self.collect_timer)
+        self.tick_timer = self.kernel.after(self.config.eviction_monitor_ns, self.tick, priority=PRIORITY_EARLY)
+        self.collect_timer = self.kernel.after(self.config.image_gc_period_ns, self.collect, priority=PRIORITY_LATE)
 
     def reset(self):
         super().reset()
@@ -26,17 +34,19 @@ class PlainMonitor(NodeMonitor):
         self.is_steady = False
 
     def reschedule(self):
+        if self.start_ns != self.agent.registered_ns:  # the periods begin anew when the kubelet registers again
+            self.start_ticking()
         self.usage.images_bytes = self.agent.images.total_bytes
         if self.agent.alive:
             self._oom_killer.schedule(self.kernel.now_ns)
 
     def collect(self):
-        self.kernel.after(self.config.image_gc_period_ns, self.collect, priority=PRIORITY_LATE)
+        self.collect_timer = self.kernel.after(self.config.image_gc_period_ns, self.collect, priority=PRIORITY_LATE)
         if self.agent.alive:
             self._image_collector.collect()
 
     def tick(self):
-        self.kernel.after(self.config.eviction_monitor_ns, self.tick, priority=PRIORITY_EARLY)
+        self.tick_timer = self.kernel.after(self.config.eviction_monitor_ns, self.tick, priority=PRIORITY_EARLY)
         if self.agent.alive and self.victim is None:
             self.check()
 

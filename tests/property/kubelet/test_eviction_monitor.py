@@ -116,6 +116,7 @@ def compare(config, steps):
 @example(seed=52)  # an image becomes unused when its Pod ends
 @example(seed=88)  # a check is due for another reason while the pressure is steady
 @example(seed=132)  # the usage changes while a threshold is met, and another check is pending
+@example(seed=90018)  # a reboot moves the ticks
 def test_a_monitor_reports_what_one_does_that_checks_at_every_tick(seed):
     config, steps = drawing(seed)([CONFIG, [(STEP, PAUSE)] * 8])
     check_steps(partial(compare, config), steps)
