@@ -73,8 +73,8 @@ class AppliedEntry(NamedTuple):
 class Reference:
     """The reference state. It starts as a copy of the state of ``member``, or empty if no member is given.
 
-    If ``full_comparison_interval`` is not 0, members' whole states are also compared at each entry whose index is a multiple of it.
-    Large states are compared less often; see ``RECORDS_PER_ENTRY``.
+    If ``full_comparison_interval`` is not 0, the records that a member writes are compared too, and so is its whole state at each entry
+    whose index is a multiple of the interval. Large states are compared less often; see ``RECORDS_PER_ENTRY``.
 
     Attributes:
         history: A store with the same changes that is never compacted.
@@ -125,6 +125,16 @@ class Reference:
             raise Broken("K10", text)
         if self._full_comparison_interval:
             self.compare_saved(member)
+            if expected.has_changed:
+                self._compare_changes(member, entry)
+
+    def _compare_changes(self, member: Member, entry: Entry) -> None:
+        """Compare the records of the member's last revision. A compaction may drop a wrong one before whole states are next compared."""
+        store = member.state.store
+        written = store.changes(store.revision - 1)
+        expected = self.history.changes(store.revision - 1, limit=1)
+        if list(map(_fields_of, written)) != list(map(_fields_of, expected)):
+            raise Broken("K10", f"{member.name} writes {written} for entry {entry.index}, not {expected}")
 
     def _execute(self, entry: Entry) -> None:
         store = self.state.store
