@@ -5,12 +5,12 @@ from collections.abc import Iterator, Sequence
 from bench.etcd import job_queue
 
 SIZE_FACTOR = 10  # the larger run has so many times the jobs of the smaller
-COST_FACTOR_MAX = 2  # for one job. It allows for cache misses; a range that visits each deleted key gives about ten
+COST_FACTOR_MAX = 2  # a job may cost this much more in the larger run, for cache misses; visiting each deleted key gives about ten
 ROUNDS = 3  # the fastest round counts
 
 
 def judge_store(words: Sequence[str], job_count: int | None, seed: int) -> Iterator[tuple[bool, str]]:
-    """Yield whether the queue has passed, and a line that gives its costs. It takes no words, and draws nothing."""
+    """Yield whether the queue has passed, and a line that gives its costs. ``words`` and ``seed`` are not used."""
     large_count = job_count or job_queue.JOB_COUNT
     small_count = large_count // SIZE_FACTOR
     small = _fastest_seconds(small_count)

@@ -58,10 +58,12 @@ cdef class Copy:
 
     cdef object original
     cdef list containers  # its dicts and lists, the outermost first
-    # For each container in turn: a dict's version, or else its length and the addresses of its keys and values; a list's length and the
-    # addresses of its items. ``original``, ``containers`` and ``scalars`` keep these alive, so no other object can get such an address.
+    # What shows that a container is unchanged, for each in turn. A list has its length and the addresses of its items. A dict has its
+    # version, or else its length and the addresses of its keys and values. ``original``, ``containers`` and ``scalars`` keep these
+    # objects alive, so no other can get such an address.
     cdef uint64_t *stamps
-    # None if the stamps have versions. Otherwise the scalars in its dicts, since the original's resourceVersion may get an equal string.
+    # None if the stamps have versions. Otherwise it keeps the scalars of the dicts alive. ``original`` alone cannot, because the apiserver
+    # may replace its resourceVersion in place by an equal string.
     cdef list scalars
     cdef Copy previous  # a loop often still holds the last result while it reads the next, so two copies take turns
 
@@ -256,7 +258,7 @@ cdef class ListRecycler:
         self.kept_by_query = {}
 
     def copies(self, originals, resource, namespace, selector):
-        """Return a list with a copy of each object, which must never change. The other arguments only recognize a repeated query."""
+        """Return a copy of each of ``originals``, which must never change. The other arguments serve only to recognize a repeated query."""
         cdef str query = f"{resource} {namespace} {selector}"
         cdef list objects = list(originals)
         cdef list kept = aligned(self.kept_by_query.pop(query, []), objects)

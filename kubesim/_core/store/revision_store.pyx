@@ -148,9 +148,11 @@ cdef class RevisionStore:
         A ``range_end`` of None selects one key, and ``b"\\0"`` all keys from ``key`` on. A ``limit`` of 0 or less is no limit. ``count``
         ignores the limit. Raises Compacted, FutureRevision, and ValueError for an empty key.
 
-        A current read is O(keys returned), plus O(log n) for each run of deleted keys. A read at an old revision also passes the keys that
-        were created since, and takes a step for each leaf (a block of the index) whose keys were all deleted before. If it reaches its
-        limit, the count is O(keys of the range) or O(changes since), whichever is less.
+        A current read is O(log n + keys returned), plus O(log n) for each run of deleted keys that it skips.
+
+        A read at an old revision does a ``get`` for each key that it passes, existing or not. It skips the leaves (blocks of the index)
+        that are known to have been empty since that revision. If it stops at ``limit``, or with ``count_only``, the count costs
+        O(keys of the range) or O(changes since), whichever is less.
         """
         cdef RangeResult result = RangeResult.__new__(RangeResult)
         cdef Cursor start, stop
@@ -206,13 +208,13 @@ cdef class RevisionStore:
     def changes_by_key(self, bytes key not None, bytes range_end not None, int64_t after_revision, Py_ssize_t steps_max):
         """Return those of ``changes(after_revision)`` that are in [key, range_end), by following each key's records instead of the log.
 
-        Each key of the range and each of its changes is a step. Return None if that takes more than ``steps_max``. Raises Compacted.
+        Each key of the range, even a deleted one, and each change found is a step. Return None after ``steps_max`` steps. Raises Compacted.
         """
         cdef Cursor start, stop
         cdef KeyValue record
         cdef list log_indexes = []
         if after_revision < self.compact_revision:
-            # Compaction has cut the links between the changes of the log's first revision, so read those from the log.
+            # Compaction has cut the ``older`` links within the log's first revision, so read that revision from the log.
             for record in self.changes(after_revision, limit=1):
                 after_revision = record.mod_revision
                 if is_in_range(record.key, key, range_end):

@@ -16,12 +16,12 @@ _revision_of = attrgetter("mod_revision")
 
 
 class PlainHistory:
-    """All records of a store. Its methods take only revisions from ``compact_revision`` on, and ranges as etcd spells them."""
+    """All records of a store, from its ``compact_revision`` on. ``key`` and ``range_end`` are as in ``RevisionStore.range``."""
 
     def __init__(self, store: RevisionStore) -> None:
         self.revision = store.revision
         self.compact_revision = store.compact_revision
-        self._changes = store.dump()  # in the order of revisions, apart from those before ``compact_revision``
+        self._changes = store.dump()  # first those before ``compact_revision``, by key; then the others, by revision
         # Ranges are read from a replay of the changes, which moves only forwards.
         self._replayed_count = 0
         self._live_keys: list[bytes] = []  # sorted
@@ -57,7 +57,7 @@ class PlainHistory:
     def read(self, key: bytes, range_end: bytes | None, revision: int, limit: int) -> tuple[list[KeyValue], int]:
         """Return the records of a range at a revision, at most ``limit`` if that is positive, and their number without the limit.
 
-        Read ranges in the order of their revisions. One that goes back costs a search for each key that it has ever had.
+        Calls are cheapest in the order of their revisions. A call that goes back searches each key that the range has ever had.
         """
         stop = limit if limit > 0 else None
         change_count = bisect_right(self._changes, revision, key=_revision_of)
@@ -78,7 +78,7 @@ class PlainHistory:
         return records
 
     def _replay(self, change_count: int) -> None:
-        """Advance the replay until it has applied so many changes."""
+        """Advance the replay until it has applied ``change_count`` changes."""
         for change in self._changes[self._replayed_count : change_count]:
             key = change.key
             if not change.is_delete:
