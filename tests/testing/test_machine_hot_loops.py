@@ -57,11 +57,6 @@ def patches(cluster):
         stamp(number)
 
 
-def patches_by_method(cluster):
-    for number in ROUNDS:
-        cluster.patch("ConfigMap", "settings", {"data": {"number": str(number)}})
-
-
 def retries_a_conflict(cluster):
     for _ in ROUNDS:
         with suppress(client.ApiException):
@@ -85,9 +80,7 @@ def patches_beside_another_thread(cluster):
     patches(cluster)
 
 
-@pytest.mark.parametrize(
-    "program", [patches, patches_by_method, retries_a_conflict, resumes_an_expired_watch, patches_beside_another_thread]
-)
+@pytest.mark.parametrize("program", [patches, retries_a_conflict, resumes_an_expired_watch, patches_beside_another_thread])
 def test_a_hot_loop_is_reported(program):
     with pytest.raises(NotConverged, match=rf"hot loop: {program.__name__} sent .*configmaps.* {REPEATS_MAX} times without a pause"):
         run_to_end(program)
@@ -120,9 +113,10 @@ def creates_objects(cluster):
             create(name=f"named-{number}")
 
 
-def creates_objects_by_method(cluster):
+def patches_by_method(cluster):
+    """With one control plane, the methods of ``Cluster`` have no such limit either."""
     for number in ROUNDS:
-        cluster.apply(builders.config_map(f"named-{number}"))
+        cluster.patch("ConfigMap", "settings", {"data": {"number": str(number)}})
 
 
 def reports_its_progress(cluster):
@@ -134,8 +128,6 @@ def reports_its_progress(cluster):
 def lists_by_label(cluster):
     for number in ROUNDS:
         client.CoreV1Api().list_namespaced_config_map("default", label_selector=f"number={number}")
-    for number in ROUNDS:
-        cluster.list("ConfigMap", label_selector=f"number={number}")
     stamp(0)
 
 
@@ -145,7 +137,7 @@ def renews_a_watch(cluster):
 
 
 @pytest.mark.parametrize(
-    "program", [sleeps_a_microsecond, creates_objects, creates_objects_by_method, reports_its_progress, lists_by_label, renews_a_watch]
+    "program", [sleeps_a_microsecond, creates_objects, patches_by_method, reports_its_progress, lists_by_label, renews_a_watch]
 )
 def test_a_busy_program_passes(program):
     run_to_end(program)

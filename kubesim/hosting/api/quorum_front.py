@@ -123,8 +123,7 @@ class ProgramFront(FrontServer):
         method = scope.get("method", "GET")
         query = scope["query_string"].decode(errors="replace")
         description = f"{method} {scope['path']}" + (f"?{query}" if query else "")
-        is_create = method == "POST"  # its object is named only in the body
-        return repeats.counting(RequestKey(self._program.name, description, body if is_create else None), is_create)
+        return repeats.counting(RequestKey(self._program.name, description, body if method == "POST" else None))
 
     async def connect(self, call: Call) -> None:
         """Make a round trip to the apiserver, after which the replica has what the apiserver has. Raises ApiError."""

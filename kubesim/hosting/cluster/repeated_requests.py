@@ -1,10 +1,11 @@
 """Finds the hot loop of a program on a control plane of several hosts. ``ClusterMachine`` turns this check on.
 
-With one control plane a request takes no virtual time, so a hot loop stops the clock and is reported for that. With several, each request
+With one control plane a request takes no virtual time, so a hot loop stops the clock, and is found that way. With several, each request
 crosses the simulated network. The clock then goes on, and the same loop could send millions of requests before a wait times out.
 
-A request is a *repeat* if it begins in the very instant in which an equal one of the same program has ended. So the count starts again
-after any sleep, however short, and after a request for something else. Another thread's requests do not disturb it.
+Only HTTP requests count. One is a *repeat* if it begins in the very instant in which a request with the same ``RequestKey`` has ended.
+So the count starts again after any sleep, however short, and after a request for something else. The requests of another thread do not
+reset it.
 """
 
 from collections import Counter
@@ -21,15 +22,15 @@ if TYPE_CHECKING:
     from kubesim.hosting.cluster.supervisor import Supervisor
 
 REPEATS_MAX = 5_000
-SLOW_REQUEST_NS = 50 * MILLISECOND  # a request that takes this long, such as a watch with a timeout, is a pause itself
+SLOW_REQUEST_NS = 50 * MILLISECOND  # a request that takes this long, such as a watch with a timeout, counts as a sleep
 
 
 class RequestKey(NamedTuple):
-    """What two requests have in common if they are equal."""
+    """What a request and its repeat have in common. Their bodies may differ, as when a handler triggers itself by writing a timestamp."""
 
     user: str
-    description: str  # the verb and the target, for the message
-    details: object = None  # whatever else tells two requests apart, such as the object of a create
+    description: str  # the method, path and query
+    created_body: bytes | None  # the body of a create, which alone names its object; None for any other request
 
 
 class RepeatedRequests:
@@ -38,7 +39,7 @@ class RepeatedRequests:
     def __init__(self, supervisor: "Supervisor") -> None:
         self._supervisor = supervisor
         self._instant_ns = 0
-        self._counts: dict[RequestKey, int] = {}  # of the requests that have ended at ``_instant_ns``
+        self._counts: dict[RequestKey, int] = {}  # the length of each series of repeats whose last request has ended at ``_instant_ns``
         self._created_counts: Counter[str] = Counter()  # by user
         self._server_error_counts: Counter[str] = Counter()  # by user
         supervisor.response_observers.append(self._on_response)
@@ -56,8 +57,8 @@ class RepeatedRequests:
         return self._supervisor.faults.affected_count + disruption_count + self._server_error_counts[user]
 
     @contextmanager
-    def counting(self, key: RequestKey, is_create: bool) -> Iterator[None]:
-        """Return the context in which to serve a request."""
+    def counting(self, key: RequestKey) -> Iterator[None]:
+        """Count the request that is served in this context."""
         start_ns = self._supervisor.kernel.now_ns
         count = self._counts_of_now().pop(key, 0) + 1
         trouble_before = self._trouble_count(key.user)
@@ -69,7 +70,7 @@ class RepeatedRequests:
             # A program may retry at once for as long as a fault lasts.
             has_met_fault = self._trouble_count(key.user) != trouble_before
             # With ``generateName``, equal requests create different objects.
-            has_created = is_create and self._created_counts[key.user] != created_before
+            has_created = key.created_body is not None and self._created_counts[key.user] != created_before
             if not (is_slow or has_met_fault or has_created):
                 self._note(key, count)
 

@@ -2,13 +2,12 @@
 
 import traceback
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from typing import Any
 
 from kubesim.apiserver.requests import Request
 from kubesim.hosting.cluster.connection import Connection, Crashed
 from kubesim.hosting.cluster.progress import AwaitedTimers
-from kubesim.hosting.cluster.repeated_requests import RequestKey
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX
 from kubesim.hosting.threads import Killed, Process, in_process, sleep, wait_until
@@ -118,20 +117,10 @@ class ClusterProcess(Process):
         try:
             # A remote request crosses the simulated network. Any other calls the apiserver directly, which runs webhooks and invariant
             # checks at once. Those must not run as part of this process.
-            with self._counting(request) if connection.is_remote else outside_process():
+            with nullcontext() if connection.is_remote else outside_process():
                 return connection.call(request)
         except Crashed:
             raise Killed from None
-
-    def _counting(self, request: Request) -> AbstractContextManager[None]:
-        """Return the context in which to send a request, so that a hot loop is found if the cluster looks for those."""
-        repeats = self._supervisor.repeated_requests
-        if repeats is None:
-            return nullcontext()
-        is_create = request.verb == "create"
-        description = " ".join(filter(None, (request.verb, request.resource, request.name, request.subresource)))
-        details = (request.namespace, repr(request.options), repr(request.obj) if is_create else None)
-        return repeats.counting(RequestKey(self.name, description, details), is_create)
 
 
 def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool] | None = None, until_idle: bool = False) -> str:
