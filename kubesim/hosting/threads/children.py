@@ -12,14 +12,15 @@ class _Entry:
         self.popen = popen
 
     def reference_count(self) -> int:
-        """Return a count to compare with that of another entry. What the call itself adds depends on the version of Python."""
+        """Return the references to the ``Popen``. Only compare this with another entry, since Python versions count differently."""
         return sys.getrefcount(self.popen)
 
     def has_ended(self) -> bool:
         """Whether the subprocess is known to have ended."""
         # ``poll`` reaps a subprocess, after which ``os.waitpid`` and ``os.getpgid`` fail for it, also in asyncio. So only a ``Popen``
         # that the program has dropped is polled, as Python itself does whenever a subprocess starts.
-        is_dropped = self.reference_count() == _Entry(object()).reference_count()
+        only_entry_count = _Entry(object()).reference_count()  # of an object to which nothing else refers
+        is_dropped = self.reference_count() == only_entry_count
         if is_dropped:
             self.popen.poll()
         return getattr(self.popen, "returncode", None) is not None

@@ -23,7 +23,7 @@ class TimeSlices(NamedTuple):
     priority_J: Ints | None  # each job's priority; None for a user's rank function, which need not heed it
 
     def warnings(self) -> Iterator[str]:
-        """For a run without a time limit, yield a warning about the jobs that would end, and still wait for their turn."""
+        """For a run without ``until``, yield a warning about the jobs that would end, and still wait for their turn."""
         if self.player.arrived_count == self.player.trace.job_count and (jobs := self._jobs_without_turn()):
             cause = "the run stopped before its time slice, when only jobs without an end ran"
             yield f"{self.player.first_of(jobs)} did not end: {cause}; to run on, set its length with --until"
@@ -35,7 +35,7 @@ class TimeSlices(NamedTuple):
         trace = self.player.trace
         jobs = np.unique(trace.job_P[units])
         may_end = (trace.duration_ns_J[jobs] != NEVER) | (trace.time_limit_ns_J[jobs] != NEVER)
-        if self.priority_J is not None:  # a job gets no turn from those of a higher priority
+        if self.priority_J is not None:  # a job gets no turn if all running jobs have a higher priority
             is_running_J = self.dispatcher.jobs.running(np.arange(trace.job_count))
             may_end &= self.priority_J[jobs] >= self.priority_J.min(where=is_running_J, initial=self.priority_J.max())
         return list(map(int, jobs[may_end]))
