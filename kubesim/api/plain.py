@@ -10,12 +10,12 @@ from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
-from typing import Any
+from typing import Any, cast
 
 from kubesim._core.api.recycler import ListRecycler
 from kubesim._core.api.trees import NotJson, TreeInterner, copy
 
-__all__ = ["DEPTH_MAX", "Interner", "ListRecycler", "NotJson", "copy", "from_numpy", "is_object", "to_json_type"]
+__all__ = ["DEPTH_MAX", "Interner", "ListRecycler", "NotJson", "copy", "from_numpy", "is_object", "plain_name", "to_json_type"]
 
 DEPTH_MAX = 128
 VALUES_MAX = 5_000_000  # the most values that one object may contain
@@ -43,11 +43,13 @@ def is_object(value: Any) -> bool:
 
 
 def from_numpy(value: Any) -> Any:
-    """Convert a numpy scalar or array to Python's types. Any other value stays as it is, and so does a time, which would lose its unit."""
-    kind = getattr(getattr(value, "dtype", None), "kind", None)
-    if kind in (None, "m", "M"):
-        return value
-    return float(str(value)) if kind == "f" and not value.shape else value.tolist()  # the float32 0.1 means 0.1, not 0.10000000149
+    """Convert a numpy scalar or array to Python's types. Return any other value unchanged."""
+    return value.tolist() if hasattr(value, "dtype") else value
+
+
+def plain_name(name: str) -> str:
+    """Convert a numpy string, which the digest does not take. ``str`` would also turn an enum's member into "Class.MEMBER"."""
+    return cast("str", from_numpy(name))
 
 
 def to_json_type(value: Any) -> Any:

@@ -197,10 +197,11 @@ def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fa
 
 
 def _without_numpy(value: Any) -> Any:
-    """Convert numpy's numbers and arrays. Its strings work as they are, and stay, since their ``repr`` seeds the fault's draws."""
+    """Convert numpy's numbers and arrays. A string stays, since its ``repr`` seeds the fault's draws. A time would lose its unit."""
     if type(value) is list:
         return [_without_numpy(each) for each in value]
-    return value if isinstance(value, str) else from_numpy(value)
+    is_time = getattr(getattr(value, "dtype", None), "kind", None) in ("m", "M")
+    return value if is_time or isinstance(value, str) else from_numpy(value)
 
 
 def _is_integer(value: Any) -> bool:

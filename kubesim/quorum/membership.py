@@ -10,6 +10,7 @@ in ``Member.name`` and ``MemberInfo.host``.
 from collections.abc import Callable
 from typing import NamedTuple
 
+from kubesim.api.plain import plain_name
 from kubesim.etcd.library.errors import Unavailable
 from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MoveLeader
 from kubesim.etcd.membership import HEALTHY_AFTER_NS, MemberInfo
@@ -104,7 +105,7 @@ class MembershipMethods:
             raise ValueError(f"the quorum has {MEMBERS_MAX} members, which is the limit")
         self._send_to_leader(MemberAdd(name + ADDRESS_SUFFIX, learner))
         self._start_added_members()
-        return str(name)
+        return plain_name(name)
 
     @exclusive
     def _start_added_members(self) -> None:

@@ -1,6 +1,7 @@
 """numpy's values work wherever Python's do. Each public method has a row, which runs with both and must give the same result."""
 
 import re
+from enum import Enum
 from pathlib import Path
 
 import numpy as np
@@ -294,3 +295,27 @@ def test_a_fault_takes_the_values_of_numpy(kind):
         return cluster.inject(kind, duration="30s", **(ON_ONE_HOST | ON_SEVERAL_HOSTS)[kind]), cluster.scale("Deployment", "web", 3)
 
     check_row(build, row, "inject")
+
+
+def test_a_name_that_is_a_member_of_an_enum_keeps_its_value():
+    worker = Enum("Name", {"WORKER": "worker"}, type=str).WORKER
+    with Cluster(nodes=0) as cluster:
+        assert cluster.spawn(lambda: None, name=worker).name == "worker"
+    quorum = new_quorum(lambda value: value)
+    assert quorum.add_member(worker) == "worker"
+
+
+def test_a_float32_draws_the_faults_of_its_exact_value():
+    def nodes_after_failures(mtbf):
+        with Cluster(nodes=3) as cluster:
+            cluster.inject("random-failures", mtbf=mtbf, mttr=3)
+            return cluster.run_for("1m").list("Node")
+
+    assert nodes_after_failures(np.float32(10.1)) == nodes_after_failures(float(np.float32(10.1))) != nodes_after_failures(10.1)
+
+
+def test_a_time_in_nanoseconds_is_a_start_but_no_number_of_seconds():
+    with Cluster(nodes=1, start_ns=np.datetime64("2030-01-01", "ns")) as cluster:
+        assert cluster.list("Node")[0]["metadata"]["creationTimestamp"].startswith("2030-01-01")
+        with pytest.raises(ValueError, match="expected a duration"):
+            cluster.inject("fail-node", node="node-1", at=np.timedelta64(3, "ns"))

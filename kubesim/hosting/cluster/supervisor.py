@@ -9,6 +9,7 @@ from functools import partial
 
 from kubesim.api import conditions, meta
 from kubesim.api.errors import ApiError
+from kubesim.api.plain import plain_name
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.bundled_crds import DEFINITIONS
 from kubesim.cluster.control_plane import ControlPlane
@@ -82,7 +83,7 @@ class Supervisor(Simulation):
             return numbered_name(default, taken)
         if wanted in taken or not wanted or "+" in wanted or "," in wanted:
             raise ValueError(f"name is {wanted!r}; expected a name without + and , that no other component has")
-        return str(wanted)  # the digest takes no subclass, such as numpy's
+        return plain_name(wanted)
 
     def add(self, controller: Program) -> None:
         """Start a controller."""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from kubesim.api.plain import plain_name
 from kubesim.hosting.contract import GRPCIO_ADVICE, Capability, Program, Simulation, numbered_name
 from kubesim.hosting.logged_errors import call_with_errors_reported
 from kubesim.hosting.threads.clock import Clock
@@ -265,7 +266,7 @@ class Processes(Simulation):
         """Return a name for a new process. Raises ValueError if a live one has the name ``wanted``."""
         if wanted in self._by_name and self._by_name[wanted].is_alive:
             raise ValueError(f"name is {wanted!r}; expected a name that no live process has")
-        return numbered_name(default, self._by_name) if wanted is None else str(wanted)
+        return numbered_name(default, self._by_name) if wanted is None else plain_name(wanted)
 
     def add(self, program: Program) -> None:
         """Start a program, and end it at ``close``."""
