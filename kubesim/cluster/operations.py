@@ -194,7 +194,7 @@ class OperationsMixin(ObjectsMixin):
 
         Raises:
             ApiError: 404 for an unknown Pod.
-            ValueError: The Pod is on no node, or has no such container.
+            ValueError: The Pod is on no node, has no such container, or had ended when the cluster was saved.
         """
         pod = self.parts.apiserver.peek("pods", namespace, name)
         if pod is None:

@@ -1,11 +1,14 @@
 """Saved clusters."""
 
+import json
 from pathlib import Path
 
 import pytest
 
 from kubesim import Cluster, SnapshotError
+from kubesim.api import meta
 from kubesim.kubelet.config import KubeletConfig
+from kubesim.testing import builders
 from tests.snapshot.objects import deployment, dump, job, obj, placements, pod, service, stateful_set
 
 pytestmark = pytest.mark.slow
@@ -87,3 +90,41 @@ def test_what_save_cannot_keep_is_a_warning_at_once(tmp_path):
     cluster.every("1m", print)
     cluster.save(tmp_path / "cluster.json")
     assert [word for word in ("callbacks", "scheduler_door") if word not in str(cluster.warnings)] == []
+
+
+def crashing_cluster():
+    cluster = Cluster(1)
+    cluster.apply(meta.with_annotations(builders.pod("p"), {"kubesim.dev/crash-loop": "always 20s"}))
+    return cluster
+
+
+def restarts_of(cluster):
+    return cluster.get("Pod", "p")["status"]["containerStatuses"][0]["restartCount"]
+
+
+@pytest.mark.parametrize(("saved_at", "state"), [("15s", "running"), ("30s", "running"), ("200s", "waiting"), ("260s", "running")])
+def test_a_crash_back_off_goes_on_after_loading(tmp_path, saved_at, state):
+    cluster = crashing_cluster().run_for(saved_at)
+    assert state in cluster.get("Pod", "p")["status"]["containerStatuses"][0]["state"]
+    cluster.save(tmp_path / "saved.json")
+    loaded = Cluster.load(tmp_path / "saved.json")
+    for _ in range(5):
+        assert restarts_of(loaded.run_for("1m")) == restarts_of(cluster.run_for("1m"))
+
+
+def test_a_running_container_of_a_dump_has_no_back_off(tmp_path):
+    cluster = crashing_cluster().run_for("260s")
+    path = tmp_path / "dump.json"
+    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [*cluster.list("Node"), *cluster.list("Pod")]}))
+    [container] = Cluster.from_snapshot(path).parts.kubelets.worker("default", "p").state.containers
+    assert container.restarts == 5
+    assert container.history.backoff is None
+
+
+def test_the_error_for_the_logs_of_an_ended_pod_names_the_saved_file(tmp_path):
+    cluster = Cluster(1)
+    cluster.apply(job("work", annotations={"kubesim.dev/run-for": "5s"}))
+    cluster.run_for("1m").save(tmp_path / "saved.json")
+    name = cluster.list("Pod")[0]["metadata"]["name"]
+    with pytest.raises(ValueError, match="a saved cluster or a dump keeps no logs or files of a Pod that has ended"):
+        Cluster.load(tmp_path / "saved.json").logs(name)
