@@ -146,6 +146,7 @@ class ExampleDriver:
         self._machine = machine
         self._is_example_over = False
         self.drawn_options: dict[str, Any] = {}  # the seed, and any other drawn arguments of the simulation
+        self.drawn_arguments: list[object] = []  # those of the steps so far, which hypothesis prints if the example fails
         self._finished_step_count = -1  # with the ``initialize`` rules; hypothesis also checks the invariants before the first step
         self.test_settings: Any = None  # None if the rules are called by hand
         self.outer_error = sys.exception()  # an exception already being handled, which is not a failure of this example
@@ -202,6 +203,7 @@ class ExampleDriver:
         assert self._empty_step is not None
         self.turns.note_step(step)
         drawn_rule, arguments = step
+        self.drawn_arguments += arguments.values()
         name = rule_name(drawn_rule)
         call = partial(drawn_rule.function, self._machine, **arguments)
         if drawn_rule.targets:  # hypothesis needs the result for a bundle

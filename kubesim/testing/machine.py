@@ -12,7 +12,7 @@ runs them only if a new step follows. The cluster's ``supervisor`` runs the user
 """
 
 import warnings
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Any
 
@@ -158,6 +158,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         With ``shuffle_ties``, simultaneous events run in a random order.
         """
         self._kubesim.drawn_options = {"seed": seed, "shuffle_ties": shuffle_ties}
+        self._kubesim.drawn_arguments.append(faults)
         if self.__may_postpone_steps():
             self._kubesim.follow_known_steps(self._kubesim.record.passed_histories)
         start = partial(self.__start_cluster, faults)
@@ -351,6 +352,14 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         for note in (*notes, *self.__health_check.last_trouble(), *self.__last_hits.lines()):
             error.add_note(note)
 
+    def __name_imports(self, error: BaseException) -> None:
+        """Add the import line that the printed steps of this example need, if they name a class of ``strategies``."""
+        if self._kubesim.test_settings is None:  # the rules are called by hand, and nothing is printed
+            return
+        names = sorted(set(_printed_classes(self._kubesim.drawn_arguments)))
+        if names:
+            error.add_note(f"the steps need this import: from kubesim.testing.strategies import {', '.join(names)}")
+
     def teardown(self) -> None:
         """Call ``heal`` and ``check_converged``, unless the example has ended with an exception. Then close the cluster."""
         try:
@@ -359,5 +368,15 @@ class ClusterMachine(HealingMachine, is_built_in=True):
             error = self._kubesim.note_failure()
             if error is not None:
                 self.__explain(error)
+                self.__name_imports(error)
             if "cluster" in vars(self):  # an example may end before its first step
                 self.cluster.__exit__(None, None, None)
+
+
+def _printed_classes(value: object) -> Iterator[str]:
+    """Yield the name of each class of ``strategies`` that occurs in a printed value."""
+    if isinstance(value, RequestFault | strategies.Step):
+        yield type(value).__name__
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from _printed_classes(item)

@@ -116,3 +116,47 @@ def test_each_built_in_rule_runs_when_pasted(machine, capsys):
         exec(text, {**PUBLIC_NAMES, "state": state})
         if name == "teardown":
             state = None
+
+
+class Failing(ClusterMachine):
+    nodes = 0
+    fault_kinds = ()
+    changes_nodes = False
+
+    def _kubesim_finish(self):
+        raise AssertionError("planted")
+
+
+class FailingAfterFault(Failing):
+    fault_kinds = ("internal-error",)
+
+    def setup(self):
+        self.cluster.add_controller("ConfigMap", lambda client, namespace, name: None)
+
+    def fail_request(self, fault):
+        raise AssertionError("planted")
+
+    def _kubesim_finish(self):
+        """Only ``choose_seed`` can fail, with a fault."""
+
+
+class FailingAtStep(Failing):
+    @rule(steps=st.just([strategies.Step("0s", "delete", ("web",))]))
+    def take(self, steps):
+        raise AssertionError("planted")
+
+    def _kubesim_finish(self):
+        """Only the rule can fail."""
+
+
+@pytest.mark.parametrize(("machine", "names"), [(Failing, []), (FailingAfterFault, ["RequestFault"]), (FailingAtStep, ["Step"])])
+def test_a_failure_gives_the_import_that_its_steps_need(machine, names):
+    options = settings(deadline=None, derandomize=True, database=None, phases=[Phase.generate], report_multiple_bugs=False)
+    with pytest.raises(AssertionError, match="planted") as failure:
+        run_state_machine_as_test(machine, settings=settings(options, stateful_step_count=5))
+    notes = failure.value.__notes__
+    imports = [each.partition(": ")[2] for each in notes if each.startswith("the steps need")]
+    assert imports == [f"from kubesim.testing.strategies import {name}" for name in names]
+    steps = [found[0] for found in STEP.finditer("\n".join(notes))]
+    with pytest.raises(AssertionError, match="planted"):
+        exec("\n".join([*imports, *steps]), {"state": machine()})
