@@ -58,7 +58,8 @@ from kubesim.hosting.cluster.changing_fields import changing_fields
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import HotLoop
 from kubesim.hosting.threads import in_process
-from kubesim.kernel.time import EPOCH_NS, MILLISECOND, MINUTE, SECOND, format_duration, format_time, read_duration
+from kubesim.kernel.durations import read_argument
+from kubesim.kernel.time import EPOCH_NS, MILLISECOND, MINUTE, SECOND, format_duration, format_time
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
 from kubesim.long_call import long_creation
@@ -398,7 +399,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             ValueError: The duration is invalid, negative or too long.
         """
         until_ns = self._deadline_ns("duration", duration)
-        if until_ns < self.kernel.now_ns + read_duration(duration, unit_ns=1):
+        if until_ns < self.kernel.now_ns + read_argument(duration, unit_ns=1):
             raise ValueError(f"the duration is too long; a cluster runs for at most {YEARS_MAX} years of virtual time")
         with progress_display("running", progress) as report:
             self._drive(until_ns, report)
@@ -551,7 +552,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         return self.callbacks.drive(self, run)
 
     def _timeout_error(self, what: str, timeout: Duration, hint: str = "") -> NotConverged:
-        span = format_duration(read_duration(timeout, unit_ns=1))
+        span = format_duration(read_argument(timeout, unit_ns=1))
         # CronJobs prevent convergence, so they come first: the message shows only the first entries.
         waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))
         return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}{hint}", waiting)

@@ -15,9 +15,9 @@ from kubesim.api.selectors import Selector, as_text, parse
 from kubesim.faults.effects import ActiveEffects, Undo
 from kubesim.faults.interceptor import Faults
 from kubesim.faults.node_states import NodeStates
+from kubesim.kernel.durations import read_argument
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.network.links import NodeLinks
 
@@ -182,7 +182,7 @@ def number(low: int, high: int) -> Callable[[Any, Target], int]:
 
 
 # The rest of this module are validators for ``Parameter.read``. Each is named after the kind of value that it accepts.
-duration = ignoring_target(read_duration)
+duration = ignoring_target(read_argument)
 factor = ignoring_target(checker.number(1, 10_000))
 
 

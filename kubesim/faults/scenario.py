@@ -27,8 +27,8 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.faults import api
 from kubesim.faults.contract import SEED_MAX, Fault, Kind, Target, duration, text
 from kubesim.faults.registry import all_kinds
-from kubesim.kernel.durations import is_bare_integer, unit_advice, warn_of_unit
-from kubesim.kernel.time import MILLISECOND, format_duration, read_duration
+from kubesim.kernel.durations import is_bare_integer, read_argument, unit_advice, warn_of_unit
+from kubesim.kernel.time import MILLISECOND, format_duration
 
 API_VERSION, KIND = "kubesim.dev/v1alpha1", "FaultScenario"
 FAULTS_MAX = 100_000
@@ -127,7 +127,7 @@ class _Reader(Checker):
 
     def _schema(self, key: str, kind: Kind) -> Record:
         """Return the fields that a fault of this kind may have. ``key`` is the field that names the kind, "fault" or "kind"."""
-        common = {key: str, "name": partial(text, target=self._target), "at": read_duration, "duration": read_duration, "seed": SEED}
+        common = {key: str, "name": partial(text, target=self._target), "at": read_argument, "duration": read_argument, "seed": SEED}
         specific = {each.name: lambda value, read=each.read: read(value, self._target) for each in kind.parameters}
         required = [each.name for each in kind.parameters if each.required]
         return Record(common | specific, (*required, *(["duration"] if kind.needs_duration else [])))

@@ -4,11 +4,14 @@ An integer is read as nanoseconds, for compatibility with earlier releases. In f
 nonzero integer issues a ``UnitWarning``. A float is refused, because it could mean ``1.5`` seconds or ``1.5 * SECOND`` nanoseconds.
 """
 
+import re
 from numbers import Integral, Real
-from typing import Protocol, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from kubesim.errors import warn_caller
-from kubesim.kernel.time import MILLISECOND, SECOND, format_duration, read_duration
+from kubesim.kernel.time import DURATION_NS_MAX, MILLISECOND, SECOND, format_duration, read_duration
+
+NUMBER_WITH_EXPONENT = re.compile(r"(?<![\d.])\d+(\.\d+)?e[-+]\d{1,3}(?![\d.])", re.ASCII)  # as Python prints a float, such as 1e-05
 
 
 @runtime_checkable
@@ -43,17 +46,34 @@ def unit_advice(value: int) -> str:
     return f"{value} means {as_read}, since integers are nanoseconds; {advice}"
 
 
+def read_argument(value: Any, unit_ns: int = SECOND) -> int:
+    """Like ``read_duration``, but a number in a string may have an exponent, so that ``f"{seconds}s"`` works for every float.
+
+    >>> read_argument("1e-05s")
+    10000
+    """
+    if isinstance(value, str) and "e" in value:
+        value = NUMBER_WITH_EXPONENT.sub(_without_exponent, value)
+    return read_duration(value, unit_ns)
+
+
+def _without_exponent(number: re.Match[str]) -> str:
+    from decimal import Decimal  # few programs need it, and it slows the start
+
+    return format(Decimal(number[0]), "f")
+
+
 def duration_ns(field: str, value: Duration) -> int:
     """Return an argument in nanoseconds. Raises ValueError, naming ``field``, for one that is negative or malformed."""
     if isinstance(value, Real) and not isinstance(value, Integral):
-        raise ValueError(f'{field} is {value!r}; expected a duration with its unit, such as "{value}s", or a timedelta')
+        seconds = float(value)
+        example = f"{seconds}s" if 0 <= seconds < DURATION_NS_MAX // SECOND else "30s"  # the example must be valid itself
+        raise ValueError(f'{field} is {value!r}; expected a duration with its unit, such as "{example}", or a timedelta')
     try:
-        span_ns = read_duration(value, unit_ns=1)
+        span_ns = read_argument(value, unit_ns=1)
     except ValueError as error:
-        # A number inside a string is read as seconds, so the message must not suggest nanoseconds.
-        reason = str(error).replace("nanoseconds", "seconds") if isinstance(value, str) else error
         unit = " ns" if type(value) is int else ""
-        raise ValueError(f"{field} is {value!r}{unit}; {reason}") from None
+        raise ValueError(f"{field} is {value!r}{unit}; {error}") from None
     if is_bare_integer(value):
         warn_of_unit(field, span_ns)
     return span_ns

@@ -38,6 +38,10 @@ format_time, format_micro_time = calendar.format_time, calendar.format_micro_tim
 time_after = event_queue.time_after  # for a sum that must fit in 64 bits
 
 
+class _TooLong(ValueError):
+    """A well-formed duration does not fit in 64 bits."""
+
+
 @lru_cache(CACHE_SIZE)
 def parse_time(text: str) -> int:
     """Parse an RFC 3339 time, with or without a fraction and with any offset. Raises ValueError with the text and what was expected.
@@ -84,7 +88,7 @@ def parse_duration(text: str) -> int:
             f"duration {text!r} is not understood; expected numbers with the units {DURATION_UNITS}, for example 1m30s or 250ms"
         )
     if total > DURATION_NS_MAX:
-        raise ValueError(f"duration {text!r} is too long; expected at most {format_duration(DURATION_NS_MAX)}")
+        raise _TooLong(f"duration {text!r} is too long; expected at most {format_duration(DURATION_NS_MAX)}")
     return sign * total
 
 
@@ -105,9 +109,11 @@ def read_duration(value: Any, unit_ns: int = SECOND) -> int:
     """
     try:
         span_ns = _to_nanoseconds(value, unit_ns)
+    except _TooLong:
+        raise ValueError("expected at most 292 years") from None
     except (ValueError, OverflowError):
-        unit = "seconds" if unit_ns == SECOND else "nanoseconds"
-        raise ValueError(f'expected a duration such as "30s" or "1m30s", or a number of {unit}') from None
+        other_form = "a number of seconds" if unit_ns == SECOND else "a timedelta"
+        raise ValueError(f'expected a duration such as "30s" or "1m30s", or {other_form}') from None
     if span_ns < 0:
         raise ValueError("expected 0 or more")
     if span_ns > DURATION_NS_MAX and unit_ns == SECOND:

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from kubesim.errors import Error
-from kubesim.kernel.durations import Duration
-from kubesim.kernel.time import SECOND, read_duration
+from kubesim.kernel.durations import Duration, read_argument
+from kubesim.kernel.time import SECOND
 from kubesim.quorum import Broken, Quorum, aimed_faults
 from kubesim.quorum.recovery import default_settle_time, recover, wait_for_faults
 from kubesim.quorum.traffic import WRITE_VERBS, Message
@@ -124,7 +124,7 @@ class QuorumMachine(HealingMachine, is_built_in=True):
         """Start a fault of the members or the network. It ends by itself."""
         report_step(f"fault: {fault['kind']}")
         self.quorum.inject(**fault)
-        end_ns = self.quorum._environment.kernel.now_ns + read_duration(fault["duration"])
+        end_ns = self.quorum._environment.kernel.now_ns + read_argument(fault["duration"])
         self.__faults_end_ns = max(self.__faults_end_ns, end_ns)
 
     @precondition(lambda self: not process_faults(self.quorum, self.fault_kinds).is_empty)

@@ -15,8 +15,8 @@ from kubesim.etcd.errors import LeaseNotFound
 from kubesim.etcd.library.transactions import Conditions, Operations, Text, Txn, TxnResult, lease_id, whole_number
 from kubesim.etcd.library.watch import Feed, Watch
 from kubesim.etcd.requests import Request
-from kubesim.kernel.durations import Duration
-from kubesim.kernel.time import SECOND, read_duration
+from kubesim.kernel.durations import Duration, read_argument
+from kubesim.kernel.time import SECOND
 from kubesim.types import MaybeNone
 
 
@@ -117,7 +117,7 @@ class Keyspace:
     def lease(self, ttl: Duration) -> int:
         """Grant a lease and return its ID. ``ttl`` is whole seconds, as a number or like ``"1m"``. As in etcd, the minimum is 2 s."""
         try:
-            ttl_seconds, rest_ns = divmod(read_duration(ttl), SECOND)
+            ttl_seconds, rest_ns = divmod(read_argument(ttl), SECOND)
         except ValueError as error:
             raise ValueError(f"ttl is {ttl!r}; {error}") from None
         if rest_ns:
