@@ -54,6 +54,7 @@ class NodeMonitor:
         self._evicted_ns = 0
         self._check_timer = 0  # a timer handle; 0 if no timer is set
         self._check_ns = 0  # when that timer is due
+        self._period_start_ns = agent.registered_ns  # the ticks come at whole monitoring intervals after this time
         self._image_collector = ImageCollector(agent, self.usage, self.reschedule)
         self._oom_killer = OomKiller(agent, self.usage, self.reschedule)
 
@@ -140,6 +141,9 @@ class NodeMonitor:
         """
         if not self.agent.alive:
             return
+        if self._period_start_ns != self.agent.registered_ns:  # the ticks move when the kubelet registers again
+            self._note_skipped_checks()
+            self._period_start_ns = self.agent.registered_ns
         self.usage.images_bytes = self.agent.images.total_bytes
         now_ns = self.kernel.now_ns
         self._oom_killer.schedule(now_ns)
@@ -189,7 +193,7 @@ class NodeMonitor:
 
     def _last_tick(self, time_ns: int) -> int:
         """The last tick of the monitoring interval that is at or before a time."""
-        return time_ns - (time_ns - self.agent.registered_ns) % self.config.eviction_monitor_ns
+        return time_ns - (time_ns - self._period_start_ns) % self.config.eviction_monitor_ns
 
     def _next_tick(self, time_ns: int) -> int:
         """The first tick of the monitoring interval that is at or after a time, and later than now."""
@@ -210,12 +214,16 @@ class NodeMonitor:
     # Eviction
 
     def _check(self) -> None:
-        """Account for the skipped checks, each of which would have observed the same conditions as the last one. Then check."""
-        if self._evicted is None:  # no check is due while an evicted Pod terminates
-            skipped_ns = self._last_tick(self.kernel.now_ns - 1)
+        self._note_skipped_checks()
+        self._synchronize()
+
+    def _note_skipped_checks(self) -> None:
+        """Account for the skipped checks, each of which would have observed the same conditions as the last one."""
+        skipped_ns = self._last_tick(self.kernel.now_ns - 1)
+        has_ticked = skipped_ns > self._period_start_ns
+        if has_ticked and self._evicted is None:  # no check is due while an evicted Pod terminates
             for name in self._observed_conditions():
                 self._last_observed_ns[name] = max(self._last_observed_ns[name], skipped_ns)
-        self._synchronize()
 
     def _synchronize(self) -> None:
         """Check all thresholds and limits, update the conditions, and evict at most one Pod."""

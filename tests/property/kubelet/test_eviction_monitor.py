@@ -2,6 +2,7 @@
 
 from functools import partial
 
+import pytest
 from hypothesis import example
 
 from kubesim.api import meta
@@ -120,3 +121,14 @@ def compare(config, steps):
 def test_a_monitor_reports_what_one_does_that_checks_at_every_tick(seed):
     config, steps = drawing(seed)([CONFIG, [(STEP, PAUSE)] * 8])
     check_steps(partial(compare, config), steps)
+
+
+@pytest.mark.parametrize("seconds_before_reconnecting", [0.137, 3.137, 9.137])
+def test_pressure_that_ends_just_before_a_reconnect_lasts_as_long(seconds_before_reconnecting):
+    steps = [
+        (("fill", MEMORY, 950), 47.137),
+        (("switch", "disconnect"), 3.137),
+        (("fill", MEMORY, 0), seconds_before_reconnecting),
+        (("switch", "reconnect"), 3.137),
+    ]
+    compare({"eviction_transition_ns": 35 * SECOND}, steps)
