@@ -77,8 +77,12 @@ class Recorder(PodHistories):
 
     def resync(self, now_ns: int) -> None:
         """Catch up with the store, for objects that predate the recorder and for writes whose apiserver crashed before auditing them."""
-        for node in self._objects("nodes"):
+        stored_nodes = {node["metadata"]["name"]: node for node in self._objects("nodes")}
+        for node in stored_nodes.values():
             self._node_written(now_ns, node)
+        for name, states in self.nodes.items():
+            if name not in stored_nodes and states[-1].node is not None:
+                states.append(NodeState(now_ns, None, False))
         stored = {pod["metadata"]["uid"]: pod for pod in self._objects("pods")}
         for pod in stored.values():
             self.record_pod(now_ns, pod, is_removed=False, is_resized=False)
