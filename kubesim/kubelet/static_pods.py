@@ -120,6 +120,9 @@ class StaticPodWorker(PodWorker):
             if "deletionTimestamp" in new["metadata"]:
                 delete_mirror(self.node, new)
             self.pod = new
+            self._reconcile(new)  # the node lifecycle controller marks the Pods of a silent node as not ready
+            if self.state.dirty:
+                self.queue_status()
 
     def observe(self, new: Object) -> None:
         """Handle a newer version of the mirror Pod, which was read after a conflict."""

@@ -1,8 +1,11 @@
 """An option of ``Cluster`` works beside another option or operation. ``tests/property/clusters`` searches for more such pairs."""
 
+from contextlib import suppress
+
 import pytest
 
-from kubesim import Cluster, SnapshotError
+from kubesim import ApiError, Cluster, SnapshotError
+from kubesim.api.conditions import is_true
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.scheduler import SchedulerConfig
@@ -188,3 +191,19 @@ def test_a_watch_gets_each_change_in_order_although_its_apiserver_fails_before_e
     cluster.run_for("2m")
     changes = cluster.parts.store.changes(revision - 1)
     assert seen == [change.mod_revision for change in changes if change.key.startswith(b"/registry/pods/")]
+
+
+def test_the_results_lose_a_node_whose_removal_no_apiserver_has_reported():
+    cluster = Cluster(nodes=3, control_planes=2)
+    cluster.inject("pause-host", host="master-1", duration="70s")
+    with suppress(ApiError):  # etcd has no quorum, and commits the deletion after the request has timed out
+        cluster.remove_node("node-3")
+    nodes = cluster.run_for("5m").results().nodes
+    assert [row["name"] for row in nodes if row["removed"] is None] == ["node-1", "node-2"]
+
+
+def test_a_static_pod_is_ready_again_when_its_kubelet_returns():
+    cluster = Cluster(nodes=2)
+    cluster.add_static_pod("node-2", builders.pod("static"))
+    cluster.run_for("1m").inject("pause", component="kubelet", node="node-2", duration="70s")
+    assert is_true(cluster.run_for("2m").get("Pod", "static-node-2"), "Ready")
