@@ -26,7 +26,7 @@ class Rejections:
         self.diagnosis = ""
         # The latest reason by controller. It is kept here because some controllers delete a rejected Pod at once.
         self.latest: dict[str, str] = {}
-        self.observers: list[Callable[[Object], object]] = []  # called with each rejected Pod that has a controller
+        self.observers: list[Callable[[Object], object]] = []  # called with each Pod that a kubelet rejects, or evicts for pressure
 
     @contextmanager
     def limited(self, limit: int) -> Iterator[None]:
@@ -39,6 +39,11 @@ class Rejections:
             self._counts.clear()
             self.diagnosis = ""
 
+    def notify(self, pod: Object) -> None:
+        """Tell the observers that a kubelet is about to fail this Pod."""
+        for observer in self.observers:
+            observer(pod)
+
     def count(self, pod: Object, reason: str, has_terminating_pods: Callable[[], bool]) -> None:
         """Count a rejection, and stop the simulation if the Pod's controller has reached the limit.
 
@@ -47,8 +52,7 @@ class Rejections:
         owner = controller_of(pod)
         if owner is None:
             return
-        for observer in self.observers:
-            observer(pod)
+        self.notify(pod)
         name = f"{owner['kind']} {pod['metadata']['namespace']}/{owner['name']}"
         evict_if_full(self.latest, OWNERS_MAX)  # evicts entries if the dict is full
         self.latest[name] = reason

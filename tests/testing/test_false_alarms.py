@@ -141,6 +141,14 @@ def test_pressure_ends_early_only_for_a_daemon_set_with_a_surge(machine_type, su
     assert [pod["status"]["phase"] for pod in cluster.list("Pod")] == ["Running"] * 3
 
 
+def test_pressure_ends_early_if_a_surging_daemon_set_replaces_evicted_pods():
+    machine = ClusterMachine()
+    machine.cluster.apply(workload("DaemonSet", "agent", updateStrategy=builders.rolling(1, 0)))
+    machine.inject({"kind": "memory-pressure", "node": "node-1", "fill": 100, "duration": "5m"})
+    assert len(machine.cluster.run_for("2m").list("Pod")) < 10
+    machine.teardown()
+
+
 def test_a_rule_may_remove_an_added_node():
     machine = ClusterMachine()
     machine.add_node(builders.node())

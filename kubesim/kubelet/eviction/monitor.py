@@ -294,6 +294,7 @@ class NodeMonitor:
                 message = ranking.message(resource, candidate, self._due_thresholds, observations)
                 is_soft = bool(threshold.grace_ns)
                 grace_ns = self.config.eviction_pod_grace_ns_max if is_soft else HARD_GRACE_NS
+                self.agent.kubelets.rejections.notify(worker.pod)
                 worker.evict(message, grace_ns, disruption=message)  # also the message of the DisruptionTarget condition
                 return worker
         return None
