@@ -65,17 +65,18 @@ class Run:
         self.options = case.options | case.twin_options if is_twin else case.options
         self.cluster = Cluster(**arguments_of(self.options))
         self.watched_versions = watch_pods(self.cluster) if is_twin else None
+        self.patches_since_a_retry = []
 
     def finish(self):
         for step in self.case.steps:
             if step.operation != "twin":
                 self._pause(step.pause)
-                perform_step(self.cluster, step)
+                self._perform(step)
             elif self.is_twin:
                 self._perform_as_twin(*step.arguments)
             check_custom_kinds(self.cluster)
         with self.cluster as cluster:
-            recover(cluster)
+            recover(cluster, self.patches_since_a_retry)
             if self.case.is_steady:
                 check_idle(cluster)
                 check_health(cluster)
@@ -84,6 +85,17 @@ class Run:
             if self.is_twin:
                 assert self.watched_versions == pod_versions(cluster), "a watch has missed a change"
             return Outcome(cluster.digest, end_state(cluster) if self.case.is_steady else {})
+
+    def _perform(self, step):
+        """A paused apiserver still executes a request that was retried elsewhere, which may undo the later patches."""
+        if step.operation != "patch" or not self.cluster.config.is_spread:
+            perform_step(self.cluster, step)
+            return
+        link = self.cluster.apiserver.link
+        retried_count = link.retried_count
+        perform_step(self.cluster, step)
+        if self.patches_since_a_retry or link.retried_count > retried_count:
+            self.patches_since_a_retry.append(step)
 
     def _pause(self, duration):
         cluster = self.cluster
@@ -179,10 +191,12 @@ def check_same_options(saved, loaded, given_again):
 # -- at the end
 
 
-def recover(cluster):
-    """End all faults and obstacles, and outwait the timers that they have started."""
+def recover(cluster, patches):
+    """End all faults and obstacles, send the patches again, and outwait the timers that they have started."""
     cluster.run_for("1ms").heal()
     allow(cluster.run_for("1m"))
+    for step in patches:
+        perform_step(cluster, step)
     perform(cluster, Step("0s", "release", ()))
     perform(cluster, Step("0s", "patch-all", ("CronJob", {"spec": {"suspend": True}})))
     for node in cluster.list("Node"):

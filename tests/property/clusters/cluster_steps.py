@@ -35,6 +35,8 @@ def perform_step(cluster, step):
             _connect(cluster, number)
         case "inject", {"host": _} if not cluster.config.is_spread:  # a loaded cluster has no hosts
             pass
+        case "inject", {"node": number} if not _has_kubelet(cluster, number):
+            pass
         case _:
             _perform_with_code(cluster, step)
 
@@ -59,6 +61,11 @@ def _picked(cluster, kind, number):
         return [_name(cluster, kind, number)]
     except ApiError:
         return []
+
+
+def _has_kubelet(cluster, number):
+    """In an outage, a Node can outlast the machine that an autoscaler has removed. ``inject`` then refuses its name."""
+    return any(name in cluster.parts.kubelets.nodes for name in _picked(cluster, "Node", number))
 
 
 def _connect(cluster, number):
