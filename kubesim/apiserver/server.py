@@ -89,7 +89,8 @@ class ApiServer(Driver):
         self.indexes = storage.indexes
         self.now_text = storage.now_text  # returns the current time as an API timestamp
         self.uid_stream = storage.uid_stream  # the random stream from which uids are drawn
-        self.watch_cache = WatchCache(kernel, self.store, self.registry, self._policy_changed, watch_history_events_max)
+        is_replica = not isinstance(etcd, LocalEtcd)
+        self.watch_cache = WatchCache(kernel, self.store, self.registry, self._policy_changed, watch_history_events_max, is_replica)
         self.custom_resources = CustomResources(self)
         self.api_services = ApiServices(self)
         self._service_cidr = service_cidr
@@ -105,7 +106,7 @@ class ApiServer(Driver):
         pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outbound_client, storage, webhook_call)
         # The Event sink is a fast path that stores Event objects without running the write pipeline.
         prefix = self.registry.resource(EVENTS).prefix
-        leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
+        leases = None if is_replica else etcd.leases
         self._sink = ServerSink(
             prefix, commit_recorder, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.admit_event_template,
             freeze=freeze if debug else None, is_closed=None if debug else pipeline.is_closed,

@@ -100,6 +100,7 @@ class WatchCache:
         registry: The resources that the apiserver serves.
         on_policy_change: Called with the resource and the revision when an object that admission reads, such as a LimitRange, changes.
         history_events_max: How many changes to keep beyond a compaction, for watches that resume from an older revision.
+        is_replica: Whether ``store`` is a copy of a remote etcd's store.
     """
 
     def __init__(
@@ -109,6 +110,7 @@ class WatchCache:
         registry: Registry,
         on_policy_change: Callable[[Resource, int], object],
         history_events_max: int = 0,
+        is_replica: bool = False,
     ) -> None:
         self.revision = store.revision
         self._store = store
@@ -140,7 +142,8 @@ class WatchCache:
         # The store notifies listeners before the writer has set the object's resourceVersion, so ``drain`` is scheduled, not called.
         self._listener = store.on_change(self._wakeup.set)
         # Kubernetes Event objects are stored lazily, and built only when they are read. Skip them until a client watches "events".
-        self._listener.skips_lazy_values = True
+        # A replica gets an Event that is built already if someone has read the original. Skipping there would let a read change the run.
+        self._listener.skips_lazy_values = not is_replica
         self._listener.arm()  # a listener fires once, and must then be armed again
         store.before_compact(self._before_compact)
 

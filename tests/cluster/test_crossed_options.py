@@ -207,3 +207,14 @@ def test_a_static_pod_is_ready_again_when_its_kubelet_returns():
     cluster.add_static_pod("node-2", builders.pod("static"))
     cluster.run_for("1m").inject("pause", component="kubelet", node="node-2", duration="70s")
     assert is_true(cluster.run_for("2m").get("Pod", "static-node-2"), "Ready")
+
+
+def test_reading_events_before_they_reach_an_apiserver_does_not_change_the_run():
+    def outcome(read):
+        cluster = Cluster(nodes=2, control_planes=2, shuffle_ties=True)
+        cluster.apply(builders.deployment("web", replicas=2))
+        for _ in range(300):
+            read(cluster.run_for("1ms"))
+        return cluster.run_for("10s").digest, cluster.kernel.dispatched_count
+
+    assert outcome(lambda cluster: list(cluster.objects("events"))) == outcome(lambda cluster: None)
