@@ -106,7 +106,7 @@ class ApiServer(Driver):
         pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outbound_client, storage, webhook_call)
         # The Event sink is a fast path that stores Event objects without running the write pipeline.
         prefix = self.registry.resource(EVENTS).prefix
-        leases = None if is_replica else etcd.leases
+        leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(
             prefix, commit_recorder, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.admit_event_template,
             freeze=freeze if debug else None, is_closed=None if debug else pipeline.is_closed,
