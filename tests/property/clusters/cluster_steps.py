@@ -45,7 +45,8 @@ def _perform_with_code(cluster, step):
     match step.operation, *step.arguments:
         case "add-static-pod", number:
             for name in _picked(cluster, "Node", number):
-                cluster.add_static_pod(name, builders.pod(f"static-{cluster.kernel.now_ns}-{cluster.parts.store.revision}"))
+                count = len(cluster.parts.kubelets.node(name).static)
+                cluster.add_static_pod(name, builders.pod(f"static-{count}"))
         case ("add-controller",):
             if "own" not in cluster.supervisor.controllers:
                 cluster.add_controller("Service", give_config_map, ["ConfigMap"], name="own")
