@@ -95,6 +95,8 @@ class StaticPodWorker(PodWorker):
         self.is_status_in_flight = False
         if not isinstance(outcome, ApiError):
             self.adopt_mirror(outcome)
+        elif self.api_uid:  # the informer has delivered the mirror meanwhile, and its status has waited for this response
+            self._report_again()
         elif outcome.reason != "AlreadyExists":  # after AlreadyExists, the informer will deliver the mirror
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
 

@@ -218,3 +218,10 @@ def test_reading_events_before_they_reach_an_apiserver_does_not_change_the_run()
         return cluster.run_for("10s").digest, cluster.kernel.dispatched_count
 
     assert outcome(lambda cluster: list(cluster.objects("events"))) == outcome(lambda cluster: None)
+
+
+def test_a_static_pod_gets_its_status_if_the_creation_of_its_mirror_is_retried():
+    cluster = Cluster(nodes=2, etcd_members=1)
+    cluster.add_static_pod("node-1", builders.pod("static"))
+    cluster.inject("pause-host", host="master-1", duration="70s")
+    assert is_true(cluster.run_for("5m").get("Pod", "static-node-1"), "Ready")
