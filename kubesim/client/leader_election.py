@@ -136,7 +136,8 @@ class LeaderElector:
 
     def has_succeeded_since(self, time_ns: int) -> bool:
         """Whether the latest round began after ``time_ns``, and has renewed the Lease or found it renewed."""
-        return self._has_succeeded and self._round_began_ns > time_ns
+        is_deposed = self.is_leader and self.holder != self.identity  # a late response may show that after the round's renewal
+        return self._has_succeeded and self._round_began_ns > time_ns and not is_deposed
 
     def suspend_timers(self) -> None:
         """Skip rounds until ``resume_timers``. The caller ensures that they would succeed."""

@@ -12,7 +12,7 @@ An administrator also deletes and edits the Lease.
 from functools import partial
 from random import Random
 
-from hypothesis import note
+from hypothesis import example, note
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, patch
@@ -226,6 +226,7 @@ def test_there_is_one_leader_at_a_time():
     reached = set()
 
     @for_seeds(30)
+    @example(seed=87997701)  # a late response shows another holder after the round's renewal has succeeded
     def run(seed):
         election = Election(seed, reached)
         for number in range(40):
