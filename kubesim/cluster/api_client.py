@@ -87,7 +87,7 @@ class HAClient:
         finally:
             self.is_writing = False
 
-    def _send(self, request: Request) -> Any:
+    def _send(self, request: Request, may_retry: bool = True) -> Any:
         responses: list[Any] = []
         doomed = self.peek(request.resource, request.namespace, request.name) if request.verb == "delete" else None
         retried_count = self.link.retried_count
@@ -96,9 +96,18 @@ class HAClient:
         is_not_found = isinstance(responses[0], ApiError) and responses[0].code == 404
         if doomed is not None and is_not_found and self.link.retried_count > retried_count:
             return doomed  # the first attempt has deleted the object, and its response was lost
+        if is_not_found and may_retry and self._is_kind_unknown_there(request, responses[0]):
+            self._send(Request("list", "namespaces"), may_retry=False)  # a consistent read makes the apiserver catch up
+            return self._send(request, may_retry=False)
         if isinstance(responses[0], ApiError):
             raise responses[0]
         return responses[0]
+
+    def _is_kind_unknown_there(self, request: Request, error: ApiError) -> bool:
+        """Whether a create has got its 404 from an apiserver that has not yet seen a CustomResourceDefinition that another one serves."""
+        resource = self.registry.by_name.get(request.resource)
+        is_custom = resource is not None and resource.codec is not None
+        return is_custom and request.verb == "create" and not error.details  # the 404 for a missing namespace has details
 
     def wait(self, is_answered: Callable[[], bool]) -> None:
         """Run the simulation until ``is_answered()`` is true. Raises ApiError 504 after five virtual minutes."""

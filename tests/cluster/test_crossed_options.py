@@ -11,6 +11,8 @@ from kubesim.kubelet.config import KubeletConfig
 from kubesim.scheduler import SchedulerConfig
 from kubesim.testing import builders
 from tests.cluster.specimens import definition, kite
+from tests.property.clusters.cluster_cases import draw_case
+from tests.property.clusters.cluster_checks import check_case
 from tests.property.controllers.other_clients import allow, refuse
 from tests.property.studies.replay_cases import Crowded
 
@@ -225,3 +227,7 @@ def test_a_static_pod_gets_its_status_if_the_creation_of_its_mirror_is_retried()
     cluster.add_static_pod("node-1", builders.pod("static"))
     cluster.inject("pause-host", host="master-1", duration="70s")
     assert is_true(cluster.run_for("5m").get("Pod", "static-node-1"), "Ready")
+
+
+def test_a_custom_object_is_created_while_its_apiserver_has_yet_to_see_the_definition():
+    check_case(draw_case(814552989532))
