@@ -47,7 +47,9 @@ class AdoptingAgent(NodeAgent):
         new: list[Object] = []  # Pods that are handled as if they had just been bound to the node
         for pod in pods:
             status, is_frozen = pod["status"], uid_of(pod) in frozen_uids
-            if status.get("phase") in TERMINAL:
+            # A terminating mirror Pod was left by a removed node of this name. No static Pod is behind it, so the kubelet deletes it.
+            is_left_over = is_mirror(pod) and "deletionTimestamp" in pod["metadata"] and not (is_frozen or is_simulated)
+            if status.get("phase") in TERMINAL or is_left_over:
                 if not is_frozen:
                     new.append(pod)
             elif is_frozen or "startTime" in status or is_mirror(pod):

@@ -231,3 +231,11 @@ def test_a_static_pod_gets_its_status_if_the_creation_of_its_mirror_is_retried()
 
 def test_a_custom_object_is_created_while_its_apiserver_has_yet_to_see_the_definition():
     check_case(draw_case(814552989532))
+
+
+def test_a_new_node_deletes_the_mirror_pod_of_a_removed_namesake():
+    cluster = Cluster(nodes=2)
+    cluster.add_static_pod("node-2", builders.pod("static"))
+    cluster.run_for("5s").remove_node("node-2")
+    cluster.run_for("5s").apply(builders.node("node-2"))
+    assert cluster.run_for("1m").list("Pod") == []
