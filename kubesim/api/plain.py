@@ -93,8 +93,8 @@ def _from_library(value: Any) -> Any:
         return value.model_dump(by_alias=True, exclude_none=True)
     if hasattr(value, "to_dict"):  # kr8s, lightkube, the dynamic client
         return dict(value.to_dict())
-    if hasattr(value, "dtype"):  # numpy
-        return value.tolist() if value.dtype.kind in "mM" else from_numpy(value)
+    if hasattr(value, "dtype"):  # numpy; the float32 0.1 means 0.1, not 0.10000000149
+        return float(str(value)) if value.dtype.kind == "f" and not value.shape else value.tolist()
     if hasattr(value, "timestamp"):  # datetime; without a zone it is UTC
         return value.isoformat() if value.utcoffset() else value.replace(tzinfo=None).isoformat() + "Z"
     return value.isoformat() if hasattr(value, "isoformat") else value
