@@ -6,6 +6,7 @@ from copy import deepcopy
 import pytest
 
 from kubesim import ApiError, Cluster
+from kubesim.api.meta import controller_reference
 from kubesim.controllers import deployment as deployment_controller
 from kubesim.observe.stalled_rollouts import ANOTHER_SCALING, DESIRED_REPLICAS, ROLLING_UPDATE, stall_of
 from kubesim.selftest.lab import workload
@@ -147,6 +148,22 @@ def test_pressure_ends_early_if_a_surging_daemon_set_replaces_evicted_pods():
     machine.inject({"kind": "memory-pressure", "node": "node-1", "fill": 100, "duration": "5m"})
     assert len(machine.cluster.run_for("2m").list("Pod")) < 10
     machine.teardown()
+
+
+def test_a_namespace_may_stay_for_a_pod_that_a_replica_set_has_adopted_from_a_job():
+    machine = ClusterMachine()
+    cluster = machine.cluster
+    cluster.apply(builders.namespace("team"))
+    orphan = builders.pod("orphan", namespace="team")
+    orphan["metadata"] |= {"labels": {"app": "web"}, "finalizers": ["batch.kubernetes.io/job-tracking"]}
+    replica_set = builders.deployment("web", 1, namespace="team") | {"kind": "ReplicaSet"}
+    replica_set["spec"].pop("strategy", None)
+    cluster.run_for("5s").apply(replica_set)
+    orphan["metadata"]["ownerReferences"] = [controller_reference(cluster.get("ReplicaSet", "web", "team"))]
+    cluster.apply(orphan)
+    cluster.run_for("5s").delete("Namespace", "team")
+    machine.teardown()
+    assert [pod["metadata"]["name"] for pod in cluster.list("Pod", "team")] == ["orphan"]
 
 
 def test_a_rule_may_remove_an_added_node():

@@ -50,8 +50,17 @@ def is_status_refused(objects: Lister, pod: Object) -> bool:
 
 
 def awaits_finalizer(obj: Object) -> bool:
-    """Whether a deleted object is kept by another finalizer than those of the garbage collector and the Job controller."""
-    return meta.is_terminating(obj) and not BUILT_IN_FINALIZERS.issuperset(meta.finalizers_of(obj))
+    """Whether a deleted object is kept by another finalizer than those of the garbage collector and the Job controller.
+
+    The Job controller's finalizer counts too if another kind of controller has adopted the Pod. It then stays for ever, in Kubernetes too
+    (syncOrphanPod in job_controller.go).
+    """
+    if not meta.is_terminating(obj):
+        return False
+    controller = meta.controller_of(obj)
+    if is_tracked(obj) and controller is not None and controller["kind"] != "Job":
+        return True
+    return not BUILT_IN_FINALIZERS.issuperset(meta.finalizers_of(obj))
 
 
 def awaits_replacement(objects: Lister, pod: Object) -> bool:
