@@ -140,3 +140,10 @@ def test_both_modes_warn_once_of_an_autoscaler_that_loops_beside_endless_jobs():
     pool = {"name": "extra", "price": 1, "max": 2, "allocatable": {"cpu": 4, "memory": "32Gi"}, "provision_time": "30s"}
     results = in_both_modes(jobs, [{"name": "n0", "cpu": 8, "memory_gib": 32}], autoscaler="karpenter", pools=[pool])
     assert sum("without end" in warning for warning in results.warnings) == 1
+
+
+def test_a_pod_that_ends_as_its_node_loses_its_taint_does_not_prolong_the_run():
+    jobs = [{"arrival": 0, "duration": 0.001, "cpu": 4}, {"arrival": 0, "duration": None, "cpu": 4}]
+    nodes = [{"name": "small", "cpu": 2, "memory_gib": 8}, {"name": "large", "cpu": 4, "memory_gib": 8}]
+    results = in_both_modes(jobs, nodes, faults=[{"fault": "fail-node", "node": "large", "at": "0s", "duration": "70s"}])
+    assert results.series["time"][-1] == 80

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, cast
 
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.replay.attempts import Attempt
 from kubesim._core.replay.kubelets import DirectKubelets
 from kubesim._core.replay.store import DirectPodStore
@@ -55,13 +56,23 @@ class DirectControllers:
 
     def _on_node(self, old: Object | None, new: Object | None) -> None:
         """Keep ``kubelets.tainted_nodes`` up to date. ``_on_pod`` is called only for Pods on these nodes, which are tainted or deleted."""
-        number = self._store.log.node_numbers[name_of(new or old or {})]
-        if new is None or no_execute_taints(new):
+        name = name_of(new or old or {})
+        number = self._store.log.node_numbers[name]
+        if self._loses_pods(name):
             self._kubelets.tainted_nodes.add(number)
-        else:
-            self._kubelets.tainted_nodes.discard(number)
+        elif number in self._kubelets.tainted_nodes:
+            # The end of a Pod may still be in transit. If the controller missed it, the timer of its eviction would prolong the run.
+            self._api.kernel.after(self._api.latency_ns, self._forget_taints, name, priority=PRIORITY_BACKGROUND)
         if new is None:
             self._collector.enqueue("nodes", old, new)
+
+    def _loses_pods(self, node_name: str) -> bool:
+        node = self._api.nodes.seen.get(node_name)
+        return node is None or bool(no_execute_taints(node))
+
+    def _forget_taints(self, node_name: str) -> None:
+        if not self._loses_pods(node_name):
+            self._kubelets.tainted_nodes.discard(self._store.log.node_numbers[node_name])
 
     def _on_pod(self, attempt: Attempt) -> None:
         """Queue a Pod that was bound to, or has ended on, a tainted or deleted node."""

@@ -70,7 +70,7 @@ class NodeApi:
     def __init__(self, kernel: Kernel, pod_watch: PodWatch, latency_ns: int, nodes: Iterable[Object], leases: Iterable[Object]) -> None:
         self.kernel = kernel
         self._pod_watch = pod_watch
-        self._latency_ns = latency_ns
+        self.latency_ns = latency_ns
         self.nodes = WatchedObjects(self, nodes)
         self.leases = WatchedObjects(self, leases)
         self._changed: dict[WatchedObjects, None] = {}  # an ordered set
@@ -83,4 +83,4 @@ class NodeApi:
     def _send(self) -> None:
         changed, self._changed = self._changed, {}
         for objects in changed:
-            objects.send(self.kernel, self._latency_ns)
+            objects.send(self.kernel, self.latency_ns)
