@@ -6,6 +6,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
+from kubesim.scheduler import SchedulerConfig
 from kubesim.studies.replay.batch import stalls
 from kubesim.testing import builders
 from tests.studies.conservation import check_time_is_conserved
@@ -154,3 +155,19 @@ def test_a_later_interval_still_suspends_a_job_at_rest():
     queue = BatchQueue(rank=lambda jobs, now: -jobs.index * (now > 100), interval="10s", suspend=True)
     results = kubesim.replay(jobs_of((0, 100, 8), (0, 20, 8)), NODE, queue=queue, speed=lambda job, placement: float(job.duration < 100))
     assert results.jobs["ended"] == [None, 130]
+
+
+@pytest.mark.parametrize(
+    ("rows", "instances", "node_cpus", "is_blocking"),
+    [
+        ([(0, None, 4), (0, None, 3), (0, None, 2), (10, None, 1), (20, 45, 2), (30, None, 3), (30, None, 3)], [1] * 7, [8, 4], False),
+        ([(0, None, 2), (0, None, 3), (0, 300, 4)], [3, 2, 3], [4, 4, 4], True),
+    ],
+    ids=["not blocking", "blocking"],
+)
+def test_a_late_scheduler_does_not_keep_the_queue_suspending_jobs(rows, instances, node_cpus, is_blocking):
+    nodes = [{"name": f"n{index}", "cpu": cpu, "memory_gib": 8} for index, cpu in enumerate(node_cpus)]
+    queue = BatchQueue(rank=lambda jobs, now: jobs.running * 1.0, suspend=True, blocking=is_blocking)
+    config = SchedulerConfig(cycle_ns=1_000_000)
+    results = kubesim.replay(jobs_of(*rows, instances=instances), nodes, queue=queue, scheduler_config=config, until="35s")
+    assert 10 < results.metrics["suspensions"] < 200

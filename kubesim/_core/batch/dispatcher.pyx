@@ -41,6 +41,7 @@ cdef enum:
     NORMAL_PRIORITY = 0
     NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
     IDLE_INTERVALS_MAX = 1000  # after this many intervals in which no unit was about to end, the intervals no longer keep a run going
+    RESTARTS_MAX = 10  # once this many decisions have suspended units and then found the scheduler late, it gets more time
 
 cdef enum:  # the kinds of entry in ``Dispatcher.ends``
     POD_ENDED, UNIT_INTERRUPTED
@@ -93,6 +94,8 @@ cdef class Dispatcher(PolledQueue):
     cdef int64_t alarm_ns              # the time of the last timer that ``wake`` has set
     cdef Py_ssize_t released_unit      # the unit that the scheduler is placing, or -1
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
+    cdef bint has_suspended            # the current decision has suspended a unit
+    cdef Py_ssize_t restart_count      # the decisions that did so and were abandoned, since the last change or timer
     cdef int64_t change_count          # how often a job has arrived, a Pod has ended other than by suspension, or the nodes have changed
     cdef dict forbidden                # each given-up unit that the scheduler may not place -> ``change_count`` when it was given up
     cdef Py_ssize_t idle_count         # the intervals in a row without such a change, and without a unit that was about to end
@@ -144,6 +147,7 @@ cdef class Dispatcher(PolledQueue):
     cdef inline int note_change(self) except -1:
         """Count a change that the queue has not caused itself."""
         self.change_count += 1
+        self.restart_count = 0
         return self.end_idle_intervals()
 
     cdef inline int end_idle_intervals(self) except -1:
@@ -273,6 +277,7 @@ cdef class Dispatcher(PolledQueue):
         return 0
 
     def _request_decision(self):
+        self.restart_count = 0
         self.needs_decision = True
         self.schedule_step()
 
@@ -307,6 +312,7 @@ cdef class Dispatcher(PolledQueue):
         self.is_step_due = False
         if self.released_unit >= 0 and self.jobs.state_P[self.released_unit] == SUBMITTED:
             # The scheduler did not place the previous unit. It stays SUBMITTED, and is not released again.
+            self.restart_count += self.has_suspended
             self.abandon_decision()
         self.released_unit = -1
         if self.is_deciding:
@@ -343,13 +349,22 @@ cdef class Dispatcher(PolledQueue):
         else:
             self.release(action.unit, self.strategy.limit_N if action.verb == START_WITHIN_LIMITS else None)
             self.released_unit = action.unit
-            # Allow for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
-            self.step_after(2 * self.latency_ns + self.cycle_ns * size_of(self.jobs, action.unit))
+            self.step_after(self.placement_ns(action.unit))
         return 0
+
+    cdef inline int64_t placement_ns(self, Py_ssize_t unit) noexcept:
+        """Return the time for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
+
+        Each suspension makes the scheduler retry the Pods that wait, so it can be late for every decision. Ranks that depend on what runs
+        would then suspend units for ever. So the time grows until the queue comes to rest.
+        """
+        cdef Py_ssize_t extra_cycles = max(0, self.restart_count - RESTARTS_MAX)
+        return 2 * self.latency_ns + self.cycle_ns * (size_of(self.jobs, unit) + extra_cycles)
 
     cdef int begin_decision(self) except -1:
         """Set ``is_deciding``, unless there is nothing to decide, or the simulation is paused for the user to choose."""
         self.needs_decision = False
+        self.has_suspended = False
         self.process_ends()
         cdef list offered = self.fitting_forbidden_units() if self.forbidden else None
         if not self.jobs.queued_count and not self.strategy.allocates and not offered:
@@ -388,6 +403,7 @@ cdef class Dispatcher(PolledQueue):
         """Suspend the running units that the strategy has chosen as victims, and save their progress."""
         cdef Progress progress = self.jobs.progress
         cdef Py_ssize_t unit, index
+        self.has_suspended = True
         for unit in self.strategy.victims:
             if progress.suspend(unit, progress.restart_cost_ns(unit)):
                 self.no_progress_count = 0
