@@ -178,7 +178,8 @@ class OperationsMixin(ObjectsMixin):
         if name:
             candidates = apiserver.indexes.candidates(resource, ByInvolvedName, [name], namespace)
         elif reason:
-            candidates = stored_objects(with_reason(self.parts.store.range(*resource.range(namespace)).kvs, reason))
+            store = apiserver.newest_store() if isinstance(apiserver, HAClient) else self.parts.store
+            candidates = stored_objects(with_reason(store.range(*resource.range(namespace)).kvs, reason))
         else:
             candidates = apiserver.peek_all("events", namespace)
         found = [

@@ -37,3 +37,13 @@ def test_events_are_selected_by_their_reason_whether_they_are_built_or_not(clust
     assert len(expected[0]) == 20
     assert unbuilt == expected
     assert [cluster.events(namespace=namespace, reason=reason) for reason, namespace in queries] == expected
+
+
+def test_events_of_a_reason_are_found_while_only_a_lagging_etcd_member_runs():
+    cluster = Cluster(nodes=2, control_planes=3)
+    cluster.inject("partition-hosts", groups=[["master-1"]])
+    cluster.run_for("1m").apply(builders.deployment("web", 3))
+    cluster.run_for("1m")
+    for host in ("master-2", "master-3"):
+        cluster.inject("crash", component="etcd", host=host, duration="10m")
+    assert len(cluster.run_for("1s").events(reason="Scheduled")) == 3
