@@ -31,4 +31,6 @@ class WriteOrder:
         store = self._store()
         start, end = self._key_range
         changes = store.changes(max(known_revision, store.compact_revision - 1))  # compacted changes cannot be read
-        return [change for change in changes if change.mod_revision < revision and start <= change.key < end]
+        unreported = [change for change in changes if change.mod_revision < revision and start <= change.key < end]
+        # A compaction keeps a delete at its own revision, but drops the deleted object.
+        return [change for change in unreported if not change.is_delete or change.previous is not None]

@@ -239,3 +239,21 @@ def test_a_new_node_deletes_the_mirror_pod_of_a_removed_namesake():
     cluster.run_for("5s").remove_node("node-2")
     cluster.run_for("5s").apply(builders.node("node-2"))
     assert cluster.run_for("1m").list("Pod") == []
+
+
+@pytest.mark.slow
+def test_a_watch_outlives_the_compaction_of_a_delete_that_no_apiserver_has_reported():
+    """Events expire without a request. While no component renews a Lease, their expiry is the last revision, and is compacted."""
+    cluster = Cluster(0, control_planes=3)
+    seen = []
+    cluster.watch("Event", lambda change: seen.append(change.type))
+    cluster.apply(builders.deployment(replicas=1))
+    cluster.run_for("5s")
+    for host in MASTERS:
+        for component in ("kube-scheduler", "kube-controller-manager"):
+            cluster.inject("crash", component=component, host=host, duration="80m")
+    store = cluster.run_for("78m").parts.store
+    assert store.compact_revision == store.revision
+    seen.clear()
+    cluster.run_for("5m")
+    assert "ADDED" in seen
