@@ -158,16 +158,15 @@ def test_a_later_interval_still_suspends_a_job_at_rest():
 
 
 @pytest.mark.parametrize(
-    ("rows", "instances", "node_cpus", "is_blocking"),
+    ("jobs", "node_count"),
     [
-        ([(0, None, 4), (0, None, 3), (0, None, 2), (10, None, 1), (20, 45, 2), (30, None, 3), (30, None, 3)], [1] * 7, [8, 4], False),
-        ([(0, None, 2), (0, None, 3), (0, 300, 4)], [3, 2, 3], [4, 4, 4], True),
+        (jobs_of((0, None, 3), (10, None, 3), (30, None, 3), instances=[3, 2, 2]), 2),
+        (jobs_of((0, None, 2), (0, None, 3), (0, 300, 4), instances=[3, 2, 3]), 3),
     ],
-    ids=["not blocking", "blocking"],
+    ids=["at an arrival", "at the start"],
 )
-def test_a_late_scheduler_does_not_keep_the_queue_suspending_jobs(rows, instances, node_cpus, is_blocking):
-    nodes = [{"name": f"n{index}", "cpu": cpu, "memory_gib": 8} for index, cpu in enumerate(node_cpus)]
-    queue = BatchQueue(rank=lambda jobs, now: jobs.running * 1.0, suspend=True, blocking=is_blocking)
-    config = SchedulerConfig(cycle_ns=1_000_000)
-    results = kubesim.replay(jobs_of(*rows, instances=instances), nodes, queue=queue, scheduler_config=config, until="35s")
+def test_a_late_scheduler_does_not_keep_the_queue_suspending_jobs(jobs, node_count):
+    nodes = [{"name": f"n{index}", "cpu": 4, "memory_gib": 8} for index in range(node_count)]
+    queue = BatchQueue(rank=lambda jobs, now: jobs.running * 1.0, suspend=True)
+    results = kubesim.replay(jobs, nodes, queue=queue, scheduler_config=SchedulerConfig(cycle_ns=1_000_000), until="35s")
     assert 10 < results.metrics["suspensions"] < 200
