@@ -92,8 +92,6 @@ class AdoptingAgent(NodeAgent):
             worker = PodWorker(self, pod, parsed, behaviour)
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
-        if self._is_simulated:  # in a dump, the restarts of a running container may be months apart
-            recovery.recover_running_backoffs(worker.state)
         # The Pod occupies the resources that its status reports. A resize in its spec has not been admitted yet.
         worker.allocated = self.kubelets.spec_cache.of(effective_pod_spec(pod, counts_spec=False))
         self.resources.allocate(worker.allocated)

@@ -281,17 +281,17 @@ class Kubelets(SharedState):
     # Queries
 
     def worker(self, namespace: str, name: str) -> PodWorker:
-        """Return the worker that runs a Pod. Raises ValueError if no kubelet has the Pod."""
+        """Return the worker that runs a Pod. Raises ValueError if no node has the Pod."""
         pod = self._pods.objects.get(f"{namespace}/{name}")
         agent = self.nodes.get(pod["spec"].get("nodeName", "")) if pod is not None else None
-        if pod is None or agent is None:
-            raise ValueError(f"Pod {namespace}/{name} is on no node of this cluster")
-        uid = pod["metadata"]["uid"]
-        worker: PodWorker | None = agent.workers.get(uid) or agent.mirrors.get(uid)
+        worker: PodWorker | None = None
+        if agent is not None and pod is not None:
+            uid = pod["metadata"]["uid"]
+            worker = agent.workers.get(uid) or agent.mirrors.get(uid)
         if worker is None:
-            has_ended = pod["status"].get("phase") in TERMINAL
-            hint = "; a saved cluster or a dump keeps no logs or files of a Pod that has ended" if has_ended else ""
-            raise ValueError(f"the kubelet of {agent.name} has no record of Pod {namespace}/{name}{hint}")
+            has_ended = agent is not None and pod is not None and pod["status"].get("phase") in TERMINAL
+            hint = " any more; a saved cluster or a dump keeps no logs or files of a Pod that has ended" if has_ended else ""
+            raise ValueError(f"Pod {namespace}/{name} is on no node of this cluster{hint}")
         return worker
 
     def waiting(self) -> list[tuple[str, str]]:

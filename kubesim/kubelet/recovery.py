@@ -84,20 +84,7 @@ def _recover_exit(history: History, ended: Object, restarts: int, now_ns: int) -
     history.exit_message = ended.get("message", "")
     history.finished_ns = _time_ns(ended["finishedAt"]) if ended.get("finishedAt") else now_ns
     if restarts:
-        history.backoff = _implied_backoff(restarts, history.finished_ns)
-        history.due_ns = history.backoff.due_ns(history.finished_ns)
-
-
-def recover_running_backoffs(state: PodState) -> None:
-    """Give each running container of a recovered ``state`` the back-off that its restarts imply, for its next exit."""
-    for container in state.containers:
-        if container.status == RUNNING and container.restarts:
-            container.ensure_history().backoff = _implied_backoff(container.restarts, container.started_ns)
-
-
-def _implied_backoff(restarts: int, updated_ns: int) -> Backoff:
-    """Return the back-off after this many crashes in a row. A status does not say whether it was reset between them."""
-    backoff = Backoff()
-    backoff.delay_ns = min(BACKOFF_FIRST_NS << min(restarts - 1, DOUBLINGS_MAX), BACKOFF_NS_MAX)
-    backoff.updated_ns = updated_ns
-    return backoff
+        backoff = history.backoff = Backoff()
+        backoff.delay_ns = min(BACKOFF_FIRST_NS << min(restarts - 1, DOUBLINGS_MAX), BACKOFF_NS_MAX)
+        backoff.updated_ns = history.finished_ns
+        history.due_ns = backoff.due_ns(history.finished_ns)

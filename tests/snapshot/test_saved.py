@@ -1,6 +1,5 @@
 """Saved clusters."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -102,7 +101,7 @@ def restarts_of(cluster):
     return cluster.get("Pod", "p")["status"]["containerStatuses"][0]["restartCount"]
 
 
-@pytest.mark.parametrize(("saved_at", "state"), [("15s", "running"), ("30s", "running"), ("200s", "waiting"), ("260s", "running")])
+@pytest.mark.parametrize(("saved_at", "state"), [("15s", "running"), ("200s", "waiting")])
 def test_a_crash_back_off_goes_on_after_loading(tmp_path, saved_at, state):
     cluster = crashing_cluster().run_for(saved_at)
     assert state in cluster.get("Pod", "p")["status"]["containerStatuses"][0]["state"]
@@ -112,13 +111,12 @@ def test_a_crash_back_off_goes_on_after_loading(tmp_path, saved_at, state):
         assert restarts_of(loaded.run_for("1m")) == restarts_of(cluster.run_for("1m"))
 
 
-def test_a_running_container_of_a_dump_has_no_back_off(tmp_path):
-    cluster = crashing_cluster().run_for("260s")
-    path = tmp_path / "dump.json"
-    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [*cluster.list("Node"), *cluster.list("Pod")]}))
-    [container] = Cluster.from_snapshot(path).parts.kubelets.worker("default", "p").state.containers
-    assert container.restarts == 5
-    assert container.history.backoff is None
+def test_the_back_off_of_a_running_container_starts_again_after_loading(tmp_path):
+    """This is a row among the deviations."""
+    crashing_cluster().run_for("260s").save(tmp_path / "saved.json")
+    loaded = Cluster.load(tmp_path / "saved.json")
+    assert restarts_of(loaded) == 5
+    assert restarts_of(loaded.run_for("5m")) == 10
 
 
 def test_the_error_for_the_logs_of_an_ended_pod_names_the_saved_file(tmp_path):
@@ -126,5 +124,5 @@ def test_the_error_for_the_logs_of_an_ended_pod_names_the_saved_file(tmp_path):
     cluster.apply(job("work", annotations={"kubesim.dev/run-for": "5s"}))
     cluster.run_for("1m").save(tmp_path / "saved.json")
     name = cluster.list("Pod")[0]["metadata"]["name"]
-    with pytest.raises(ValueError, match="a saved cluster or a dump keeps no logs or files of a Pod that has ended"):
+    with pytest.raises(ValueError, match="is on no node .* a saved cluster or a dump keeps no logs or files"):
         Cluster.load(tmp_path / "saved.json").logs(name)
