@@ -20,7 +20,6 @@ UNGATED: dict[str, tuple[Version, ...]] = {
     "ImageLocalityDividesByVolumes": ((37, 0),),  # and they raise the sum that gets the highest score, as containers do
     "OnDeleteCompletesUpdate": ((37, 0),),  # a StatefulSet with the strategy OnDelete also moves its currentRevision on
     "OnlyRegisteredEventsRequeue": ((37, 0),),  # a plugin that waits for a new node no longer waits for a change of taints too
-    "SidecarStorageLimits": ((37, 0),),  # a Pod is evicted if a sidecar exceeds its own limit of ephemeral storage
     "SubRequestScoring": ((35, 0),),  # DynamicResources prefers nodes that have an earlier entry of firstAvailable
     "WorkloadsV1beta1": ((37, 0),),  # PodGroup is v1beta1, GenericWorkload includes GangScheduling, and groups take part in preemption
 }

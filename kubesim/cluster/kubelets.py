@@ -25,5 +25,4 @@ def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets
         settings = replace(settings, version=config.release.git_version)
     kubelets = Kubelets(kernel, link, settings, factory)
     kubelets.existing_images = config.images or ()
-    kubelets.enforces_sidecar_limits = config.release.has("SidecarStorageLimits")
     return kubelets

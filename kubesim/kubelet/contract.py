@@ -26,10 +26,6 @@ class Worker(Protocol):
     is_static: bool  # whether it is a static Pod
     allocated: ParsedPodSpec | None  # the spec whose requests the node has allocated; None before admission and after termination
 
-    @property
-    def node(self) -> "Node":
-        """The node that runs the Pod."""
-
     def handle(self, event: Event) -> None:
         """Feed an event to the Pod's state machine."""
 

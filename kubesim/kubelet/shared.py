@@ -58,7 +58,6 @@ class SharedState:
         self.spec_cache = ParsedSpecCache()
         self.image_refs: dict[str, str] = {}  # image name -> the imageID that its containers report
         self.existing_images: tuple[str, ...] = ()  # if there are any, the pull of every other image fails
-        self.enforces_sidecar_limits = False  # whether a sidecar's own limit of ephemeral storage holds, as from Kubernetes 1.37
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
         self.application: Application | None = None

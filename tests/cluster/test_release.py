@@ -70,18 +70,3 @@ def test_commands_take_the_version_and_name_it(capsys, tmp_path):
     assert main(["compare", "--generate", "20", *versions, "--seeds", "1", "--workers", "1", "--json"]) == 0
     assert [run["kubernetes_version"] for run in json.loads(capsys.readouterr().out)["runs"]] == ["1.35", "1.37"]
     assert main(["run", "--pods", "1", "--kubernetes-version", "latest"]) == 2
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("version", "limit", "phase"), [("1.36", "4Gi", "Running"), ("1.37", "4Gi", "Failed"), ("1.37", "0", "Running")])
-def test_a_sidecar_is_held_to_its_own_storage_limit_from_1_37(version, limit, phase):
-    def limited(name, amount):
-        return {"name": name, "image": "app", "resources": {"limits": {"ephemeral-storage": amount}}}
-
-    spec = {"containers": [limited("main", "8Gi")], "initContainers": [{**limited("sidecar", limit), "restartPolicy": "Always"}]}
-    metadata = {"name": "p", "annotations": {"kubesim.dev/usage-ephemeral-storage.sidecar": "5Gi"}}
-    cluster = Cluster(nodes=1, kubernetes_version=version)
-    cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
-    status = cluster.run_for("2m").get("Pod", "p")["status"]
-    assert status["phase"] == phase
-    assert ("Container sidecar exceeded" in status.get("message", "")) == (phase == "Failed")

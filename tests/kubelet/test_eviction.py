@@ -363,3 +363,18 @@ def test_a_collection_that_frees_too_little_says_so() -> None:
     )
     assert ("Warning", "FreeDiskSpaceFailed", text) in w.events("node-0")
     assert w.converge()
+
+
+@pytest.mark.parametrize(("kind", "limit", "phase"), [("sidecar", "10Mi", "Running"), ("regular", "0", "Failed")])
+def test_only_a_regular_container_is_held_to_its_own_storage_limit(kind: str, limit: str, phase: str) -> None:
+    """This is a row among the deviations."""
+    main = container(resources={"limits": {"ephemeral-storage": "1Gi"}})
+    other = container("other", resources={"limits": {"ephemeral-storage": limit}})
+    if kind == "sidecar":
+        spec = {"containers": [main], "initContainers": [{**other, "restartPolicy": "Always"}]}
+    else:
+        spec = {"containers": [main, other]}
+    w = world()
+    w.place(pod(annotations={"kubesim.dev/usage-ephemeral-storage.other": "20Mi"}, **spec))
+    w.run(60)
+    assert w.status()["phase"] == phase

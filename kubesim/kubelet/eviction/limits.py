@@ -11,7 +11,7 @@ from kubesim.api.resources import pod_limits, quantities_of
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY, amount
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, TrackedContainer
-from kubesim.kubelet.facts import APP, SIDECAR
+from kubesim.kubelet.facts import APP
 from kubesim.kubelet.pod_state import RUNNING
 from kubesim.types import Object
 
@@ -75,12 +75,11 @@ def exceeded_limit_message(worker: Worker, tracked: list[TrackedContainer], time
     if pod_limit is not None and sum(each.used(DISK, time_ns) for each in tracked) + sum(bytes_by_volume.values()) > pod_limit:
         return POD_LIMIT_MESSAGE % amount(pod_limit)
     containers = worker.state.parsed.containers
-    limited_kinds = (APP, SIDECAR) if worker.node.kubelets.enforces_sidecar_limits else (APP,)  # APP: a regular container
-    limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind in limited_kinds}
+    limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind == APP}  # APP: a regular container
     for each in tracked:
         container_limit = limits.get(each.index)
         if not container_limit or worker.state.containers[each.index].status != RUNNING:
             continue
-        if 0 < quantity.value(container_limit) < each.used(DISK, time_ns):  # a limit of 0 counts as none
+        if each.used(DISK, time_ns) > quantity.value(container_limit):
             return CONTAINER_LIMIT_MESSAGE % (containers[each.index].name, quantity.canonical(container_limit))
     return ""
