@@ -197,8 +197,8 @@ class NodeStatus:
             self._agent.link.send(self._patch(fields).trusted(), self._on_patched)
 
     def images_changed(self, done_ns: int) -> None:
-        """Write the images in the first report after ``done_ns``. If an earlier report is pending, it schedules this one when it runs."""
-        if self._agent.kubelets.config.report_images:
+        """Write the images in the first report after ``done_ns``, unless a report is due already."""
+        if self._report_ns is None and self._agent.kubelets.config.report_images:
             self._schedule_report(done_ns)
 
     def stored_changed(self, old: Object, new: Object) -> None:
@@ -249,7 +249,9 @@ class NodeStatus:
             elif has_new_images:
                 self._update(lambda: {**self._base_status(), "images": self._images}, is_trusted=True)
         if (arrival_ns := agent.images.next_arrival_ns(agent.kernel.now_ns)) is not None:
-            self.images_changed(arrival_ns - 1)  # a report at the very time of the arrival lists the image
+            # Without a status period, the next report would come in each nanosecond. So it waits for the image.
+            has_period = agent.kubelets.config.node_status_period_ns > 0
+            self.images_changed(agent.kernel.now_ns if has_period else arrival_ns - 1)
 
     def _refresh_images(self) -> bool:
         """Bring the desired list of images up to date, and return whether it has changed."""
