@@ -129,3 +129,9 @@ def test_nodes_are_read_as_drawn_in_every_form(table):
     assert_rounded_up([quantity.milli_value(each["cpu"]) for each in capacities], table["cpu"], 1000)
     assert_rounded_up([quantity.value(each["memory"]) for each in capacities], table["memory_gib"], 2**30)
     assert others == [first] * len(others)
+
+
+@pytest.mark.parametrize(("owner", "seconds"), [("1.5", 1500), ("1,5", 1.5), ("1,234,567", 1500)])
+def test_any_column_may_show_the_decimal_mark_of_a_number_with_a_comma(owner, seconds):
+    trace = read([{"arrival": 0, "duration": "1,500", "cpu": 1, "owner": owner}])
+    assert_times(trace.duration_ns_J, [seconds])

@@ -176,13 +176,13 @@ def _frame_of(grid: Grid, found: Found, has_fixed_units: bool) -> Frame:
 
 def _decimal_mark(frame: Frame) -> str:
     """Guess whether the table's numbers use "." or "," as the decimal mark. Return "" if they may use either, and do not show which."""
-    # A spreadsheet formats numbers in any column. In a program's table, an owner such as 10.100.200.123 says nothing about the others.
-    text_fields = TEXT_FIELDS.union(NAME_FIELDS) if frame.is_from_program else NAME_FIELDS
-    columns = [column for field, column in frame.cells.items() if field not in text_fields]
-    may_use_commas = frame.point_may_group or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
+    columns = {field: column for field, column in frame.cells.items() if field not in NAME_FIELDS}
+    # A spreadsheet formats numbers in any column. In a program's table, an owner such as 10.100.200.123 alone is no sign of decimal commas.
+    numeric = [column for field, column in columns.items() if not (frame.is_from_program and field in TEXT_FIELDS)]
+    may_use_commas = frame.point_may_group or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in numeric)
     if not may_use_commas:
         return "."
-    factorized_columns = (column.factorized for column in columns if column.has(".") or column.has(","))
+    factorized_columns = (column.factorized for column in columns.values() if column.has(".") or column.has(","))
     return decimal_mark({text for _, distinct_texts in factorized_columns for text in distinct_texts})
 
 
