@@ -240,13 +240,7 @@ def capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     origin = config.snapshot or Snapshot("")
     objects = {name: {key_of(obj): obj for obj in _as_stored(parts, each)} for name, each in parts.apiserver.registry.by_name.items()}
     snapshot = replace(origin, objects=objects, now_ns=parts.kernel.now_ns, revision=parts.store.revision, warnings=list(origin.warnings))
-    # Controllers leave the "held" objects of a dump alone. An object stays held only if it has not changed since it was loaded.
-    snapshot.held = {
-        uid_of(obj)
-        for name, before in origin.objects.items()
-        for key, obj in objects.get(name, {}).items()
-        if uid_of(obj) in origin.held and key in before and _mutable_state(obj) == _mutable_state(before[key])
-    }
+    snapshot.held = _still_held(origin, objects)
     kubelets = parts.kubelets.nodes
     # A node that is shutting down would never power off in the loaded cluster.
     running = {name for name, agent in kubelets.items() if agent.is_online and agent.shutdown is None}
@@ -261,6 +255,17 @@ def capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     if config.is_spread:  # the control plane runs on several hosts
         snapshot.warnings = ["the cluster was saved with several control plane hosts, and now has a control plane in one process"]
     return snapshot
+
+
+def _still_held(origin: Snapshot, objects: Mapping[str, Mapping[str, Object]]) -> set[str]:
+    """Return the uids of the held objects of ``origin`` that have not changed since. Controllers leave a dump's held objects alone."""
+    held = set()
+    for resource, loaded in origin.objects.items():
+        for key, current in objects.get(resource, {}).items():
+            was_held = uid_of(current) in origin.held and key in loaded
+            if was_held and _mutable_state(current) == _mutable_state(loaded[key]):
+                held.add(uid_of(current))
+    return held
 
 
 def _capture_scheduler(config: ClusterConfig, snapshot: Snapshot) -> None:

@@ -10,6 +10,7 @@ Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container
 getContainersToReset).
 """
 
+from kubesim.api.resources import quantities_of
 from kubesim.kubelet import termination
 from kubesim.kubelet.facts import EPHEMERAL, RESTART_ALL, ParsedContainerSpec
 from kubesim.kubelet.pod_state import RUNNING, WAITING, Call, Container, PodState
@@ -84,12 +85,10 @@ def _reset(container: Container) -> None:
 
 def resize_requires_restart(old: ParsedContainerSpec, new: ParsedContainerSpec) -> bool:
     """Whether a container's ``resizePolicy`` requires a restart for this change of its resources."""
-    before, after = old.spec.get("resources") or {}, new.spec.get("resources") or {}
-    if before == after:
-        return False
-    policies = {each["resourceName"]: each["restartPolicy"] for each in new.spec.get("resizePolicy") or ()}
-    return any(
-        policies.get(name) == "RestartContainer" and (before.get(field) or {}).get(name) != (after.get(field) or {}).get(name)
-        for field in ("requests", "limits")
-        for name in ("cpu", "memory")
-    )
+    policies = new.spec.get("resizePolicy") or ()
+    restarting_resources = [each["resourceName"] for each in policies if each["restartPolicy"] == "RestartContainer"]
+    return any(_request_and_limit(old, name) != _request_and_limit(new, name) for name in restarting_resources)
+
+
+def _request_and_limit(container: ParsedContainerSpec, resource: str) -> tuple[object, object]:
+    return quantities_of(container.spec, "requests").get(resource), quantities_of(container.spec, "limits").get(resource)

@@ -10,6 +10,7 @@ from kubesim.workload.traces.tables.frame import NAME_FIELDS, Frame
 from kubesim.workload.traces.tables.titled import words
 
 _ORDINARY_NAME = re.compile(r"\w[\w.-]*", re.ASCII)
+# A word that labels a row of totals, such as Total, Subtotal, Sum, Summe, Somme, Summary, Gesamt or All.
 _TOTALS_WORD = re.compile(r"(?:sub|grand)?tota\w*|s[uo]m(?:m?[ae]|mary)?|gesamt\w*|(?:over)?all")
 
 
@@ -19,8 +20,8 @@ def check_totals_row(frame: Frame, warn: Warn) -> None:
     Data can be like that too, as nodes of 4, 4, 8 and 16 CPUs are. So for a program's table, or a row with an ordinary name, only warn.
     """
     last = frame.row(len(frame) - 1)
-    # The non-zero numbers of the last row, by field.
-    totals = {field: float(total) for field in last.cells if field not in NAME_FIELDS and (total := last.number(field))}
+    last_numbers = {field: last.number(field) for field in last.cells if field not in NAME_FIELDS}  # None for a cell with text
+    totals = {field: float(number) for field, number in last_numbers.items() if number}  # a 0 is no sign of a sum
     if len(totals) < 2:  # a single number could equal the sum by chance
         return
     # The sum of a whole column includes the last row, so it is twice the total. A long table is read in pieces of consecutive rows.
@@ -36,7 +37,7 @@ def check_totals_row(frame: Frame, warn: Warn) -> None:
 
 
 def _has_ordinary_name(frame: Frame, last: Row) -> bool:
-    """Whether the last row has a name that is no label such as "All", and no sum of the numbers that serve as the other names."""
+    """Whether the last row's name is like that of any row. A label such as "All" is not, nor is the sum of a column of numeric names."""
     name = last.cells.get("name", "")
     if not _ORDINARY_NAME.fullmatch(name) or any(map(_TOTALS_WORD.fullmatch, words(name))):
         return False
