@@ -10,6 +10,7 @@ from contextlib import suppress
 import pytest
 
 from kubesim import Cluster
+from kubesim.hosting.external import procfs
 from kubesim.hosting.threads.current import outside_process
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::ResourceWarning")]
@@ -121,3 +122,14 @@ def test_asyncio_gets_the_exit_status_of_each_subprocess():
         cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}})
         cluster.run_until(lambda _: bool(statuses))
     assert statuses == [*range(10)]
+
+
+@pytest.mark.skipif(not procfs.IS_AVAILABLE, reason="needs /proc")
+def test_a_command_behind_a_shell_is_killed_with_the_program():
+    def run():
+        shell = subprocess.Popen("(echo started; sleep 20; echo survived); true", shell=True, stdout=subprocess.PIPE)
+        assert shell.stdout.readline() == b"started\n"
+        return shell.stdout
+
+    with result_of(run) as output:
+        assert output.read() == b""

@@ -1,8 +1,13 @@
 """The subprocesses of a simulated process: those that still run are killed with it, and those that have ended are released."""
 
+import os
+import signal
 import sys
+from contextlib import suppress
 from subprocess import Popen
 from typing import Any
+
+from kubesim.hosting.external import procfs
 
 
 class _Entry:
@@ -55,8 +60,15 @@ class Children:
         return [each for each in children if getattr(each, "pid", None) and each.returncode is None]
 
     def kill(self) -> None:
-        """Kill the running subprocesses, the newest first, wait for them, and release them."""
+        """Kill the running subprocesses, the newest first, wait for them, and release them.
+
+        On Linux their descendants are killed too. A kubectl behind a shell would outlive its kubeconfig, and use its default address.
+        """
         for child in reversed(self.running()):
+            _, *descendants = procfs.descendants(child.pid)  # first, since the end of a process gives its children another parent
             child.kill()
+            for pid in descendants:
+                with suppress(ProcessLookupError, PermissionError):
+                    os.kill(pid, signal.SIGKILL)
             child.wait()
         self._release_ended()
