@@ -8,7 +8,8 @@ restart.
 
 Binding takes four writes, and survives a crash after any of them. They set the PV's ``claimRef``, the PV's phase, the PVC's ``volumeName``
 and the PVC's phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never bound to two claims.
-``AvailableVolumes`` hides a chosen PV from the other claims until the cache shows that write.
+``AvailableVolumes`` marks a PV as chosen until the cache shows that write. A claim whose best match is chosen is deferred for a
+moment, so that it does not take as its second choice a PV that another waiting claim names or selects.
 
 Upstream: pkg/controller/volume/persistentvolume/pv_controller.go. Not modelled: the 15 s resync (PV and class events enqueue pending claims
 instead), the recycler, and in-tree provisioners and deleters, except the deleter of host paths under /tmp.
@@ -26,6 +27,7 @@ from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.confirm import if_gone
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Requeue, Result, View
 from kubesim.controllers.ownership import failure_callback
+from kubesim.controllers.runner import BUSY_NS
 from kubesim.controllers.volume import (
     BETA_CLASS,
     BETA_PROVISIONER,
@@ -51,6 +53,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
 CLAIM, VOLUME, CLASS = "claim ", "volume ", "class "  # the prefixes of work queue keys
+DEFERRALS_MAX = 10  # of one claim in a row; without a limit, thousands of equal claims would bind one at a time
 DELETABLE_PATH = re.compile(r"/tmp/.+")
 
 
@@ -122,6 +125,9 @@ class PersistentVolumeBinder(ControllerBase):
     }
     derived_views = (AvailableVolumes,)
 
+    def __init__(self) -> None:
+        self._deferral_counts: dict[str, int] = {}  # by work queue key, for the claims that their last sync has deferred
+
     def use_queue(self, enqueue: Callable[[str], object]) -> None:
         """Keep the function with which a class enqueues its claims."""
         self._enqueue = enqueue
@@ -137,14 +143,31 @@ class PersistentVolumeBinder(ControllerBase):
         if key.startswith(VOLUME):
             volume = view.get(VOLUMES, key.removeprefix(VOLUME))
             return DONE if volume is None else Result(sync_volume(volume, view))
+        return self._sync_claim(key, view)
+
+    def _sync_claim(self, key: str, view: View) -> Result:
+        deferral_count = self._deferral_counts.pop(key, 0)
         claim = view.get(CLAIMS, key.removeprefix(CLAIM))
         if claim is None:
             return DONE
-        bound = BIND_COMPLETED in annotations_of(claim)
-        return Result(sync_bound_claim(claim, view) if bound else sync_unbound_claim(claim, view))
+        if BIND_COMPLETED in annotations_of(claim):
+            return Result(sync_bound_claim(claim, view))
+        if deferral_count < DEFERRALS_MAX and _is_best_match_chosen(claim, view):
+            self._deferral_counts[key] = deferral_count + 1
+            return Result(requeue_after_ns=BUSY_NS)  # a claim that has just had a conflict is busy for this long
+        return Result(sync_unbound_claim(claim, view))
 
 
 # Claims
+
+
+def _is_best_match_chosen(claim: Object, view: View) -> bool:
+    """Whether a PVC names no PV, and the unreserved PV that suits it best has just been chosen for another PVC."""
+    available = view.derived(AvailableVolumes)
+    if claim["spec"].get("volumeName") or available.has_chosen(claim):
+        return False
+    volume = best_match(claim, available.candidates(claim), delayed=False)
+    return volume is not None and available.is_chosen(volume)
 
 
 def sync_unbound_claim(claim: Object, view: View) -> Sequence[Action]:
@@ -176,7 +199,8 @@ def _find_volume(claim: Object, view: View) -> Sequence[Action]:
     if available.has_chosen(claim):  # an earlier sync has failed after its first write, and must go on with the same PV
         return [Requeue()]
     prebound = view.indexed(VOLUMES, "claim", key_of(claim)).values()
-    volume = best_match(claim, prebound if delayed else [*prebound, *available.candidates(claim)], delayed)
+    free = [] if delayed else [each for each in available.candidates(claim) if not available.is_chosen(each)]
+    volume = best_match(claim, [*prebound, *free], delayed)
     if volume is not None:
         return bind(volume, claim, view)
     if not delayed and available.may_return(class_name):  # if another claim's write fails, no event would wake this one

@@ -148,3 +148,30 @@ def test_a_waiting_claim_gets_a_volume_that_is_created_later() -> None:
     lab.create(_volume("disk"))
     lab.run(1)
     assert lab.get("persistentvolumeclaims", "data")["spec"].get("volumeName") == "disk"
+
+
+@pytest.mark.parametrize("pause", [0, 1], ids=["new volumes", "available volumes"])
+@pytest.mark.parametrize("wish", [{"volumeName": "b"}, {"selector": {"matchLabels": {"disk": "b"}}}], ids=["name", "selector"])
+def test_a_second_choice_leaves_a_volume_to_the_waiting_claim_that_asks_for_it(wish: dict[str, Any], pause: int) -> None:
+    lab = Lab()
+    for name in "abc":
+        lab.create(_volume(name) | {"metadata": {"name": name, "labels": {"disk": name}}})
+    if pause:
+        lab.run(pause)
+    claims = {"first": {}, "second": {}, "third": wish}
+    for name, spec in claims.items():
+        lab.create(_claim(**spec) | {"metadata": {"name": name}})
+    lab.run(1)
+    assert [lab.get("persistentvolumeclaims", name)["spec"].get("volumeName") for name in claims] == ["a", "c", "b"]
+
+
+def test_a_claim_is_deferred_again_while_others_take_its_best_match() -> None:
+    lab = Lab()
+    for name in "abcdef":
+        lab.create(_volume(name) | {"metadata": {"name": name, "labels": {"tier": "fast" if name in "de" else "slow"}}})
+    lab.run(1)
+    specs = 4 * [{}] + 2 * [{"selector": {"matchLabels": {"tier": "fast"}}}]
+    for number, spec in enumerate(specs):
+        lab.create(_claim(**spec) | {"metadata": {"name": f"data-{number}"}})
+    lab.run(1)
+    assert [claim["spec"].get("volumeName") for claim in lab.all("persistentvolumeclaims")] == [*"abcfde"]

@@ -1,8 +1,8 @@
-"""An index of the PersistentVolumes that the binder may give to a claim, without those that it has just chosen.
+"""An index of the PersistentVolumes that the binder may give to a claim, and of those that it has just chosen.
 
 Upstream's binder syncs one claim at a time, and puts the response to each write into its own cache, so the next claim sees that a volume is
-taken. Here all waiting claims are synced before the informer shows any write. So a chosen volume leaves this index at once, and returns
-only if the write fails, or if a later version of the volume is free.
+taken. Here all waiting claims are synced before the informer shows any write. So a volume is marked as chosen at once, and is free
+again only if the write fails, or if a later version of the volume is free.
 
 Upstream: pkg/controller/volume/persistentvolume (index.go, and storeVolumeUpdate in pv_controller_base.go).
 """
@@ -21,7 +21,7 @@ from kubesim.controllers.volume import VOLUMES, class_of, size_of
 from kubesim.types import Object
 
 Label = tuple[str, str]
-Modes = tuple[tuple[str, ...], str, str]  # the access modes, the volume mode and the attributes class
+Group = tuple[tuple[str, ...], str, str, bool]  # a volume's access modes, volume mode and attributes class, and whether it is chosen
 
 
 class SizedVolume(NamedTuple):
@@ -46,7 +46,7 @@ class AvailableVolumes:
         informer = caches.informer(VOLUMES)
         self._volumes = informer.objects
         # Each volume is in the pool (class, None), and in the pool (class, label) for each of its labels.
-        self._pools: dict[tuple[str, Label | None], dict[Modes, list[SizedVolume]]] = {}
+        self._pools: dict[tuple[str, Label | None], dict[Group, list[SizedVolume]]] = {}
         self._arrivals: dict[str, int] = {}  # by name: the order in which the volumes have become unclaimed in their class
         self._next_arrival = count()
         self._choices: dict[str, Choice] = {}  # by the volume's name
@@ -55,7 +55,7 @@ class AvailableVolumes:
         informer.add_keyed_handler(self._on_volume)
 
     def candidates(self, claim: Object) -> list[Object]:
-        """Return, for each combination of modes, the smallest volume of the claim's class and selector that is large enough."""
+        """Return, for each ``Group``, the smallest volume of the claim's class and selector that is large enough. It may be chosen."""
         selector = from_object(claim["spec"]["selector"]) if claim["spec"].get("selector") else EVERYTHING
         labels: Sequence[Label | None] = selector.pairs
         pools = [self._pools.get((class_of(claim), label), {}) for label in labels or [None]]
@@ -83,19 +83,21 @@ class AvailableVolumes:
         return class_name in self._unanswered_counts
 
     def choose(self, volume: Object, claim: Object) -> Choice:
-        """Take a cached volume out of the index. The caller must pass the response to its write to ``on_response``."""
+        """Mark a cached volume as chosen. The caller must pass the response to its write to ``on_response``."""
         self._remove(volume)
         choice = self._choices[name_of(volume)] = Choice(volume, uid_of(claim))
+        self._add(volume)
         self._choice_counts[choice.claim_uid] += 1
         self._unanswered_counts[class_of(volume)] += 1
         return choice
 
     def on_response(self, choice: Choice, response: Object | ApiError) -> None:
-        """Put a chosen volume back if its write has failed or has changed nothing, since the informer then reports no new version."""
+        """Free a chosen volume if its write has failed or has changed nothing, since the informer then reports no new version."""
         volume = choice.volume
         _decrement(self._unanswered_counts, class_of(volume))
         is_unchanged = isinstance(response, ApiError) or response["metadata"]["resourceVersion"] == volume["metadata"]["resourceVersion"]
         if is_unchanged and self._choices.get(name_of(volume)) is choice:
+            self._remove(volume)
             self._forget_choice(name_of(volume))
             self._add(volume)
 
@@ -103,11 +105,11 @@ class AvailableVolumes:
         _decrement(self._choice_counts, self._choices.pop(name).claim_uid)
 
     def _on_volume(self, name: str, old: Object | None, new: Object | None) -> None:
+        if old is not None:
+            self._remove(old)
         # Any new version ends a choice: either it is the binder's write, or that write will get a conflict.
         if name in self._choices:
             self._forget_choice(name)
-        elif old is not None:
-            self._remove(old)
         if new is None or new["spec"].get("claimRef") is not None:
             self._arrivals.pop(name, None)
             return
@@ -117,32 +119,32 @@ class AvailableVolumes:
 
     def _add(self, volume: Object) -> None:
         for key in _pool_keys(volume):
-            insort(self._pools.setdefault(key, {}).setdefault(_modes_of(volume), []), self._sized(volume))
+            insort(self._pools.setdefault(key, {}).setdefault(self._group_of(volume), []), self._sized(volume))
 
     def _remove(self, volume: Object) -> None:
         for key in _pool_keys(volume):
             pool = self._pools[key]
-            modes = _modes_of(volume)
-            del pool[modes][bisect_left(pool[modes], self._sized(volume))]
-            if not pool[modes]:
-                del pool[modes]
+            group = self._group_of(volume)
+            del pool[group][bisect_left(pool[group], self._sized(volume))]
+            if not pool[group]:
+                del pool[group]
             if not pool:
                 del self._pools[key]
+
+    def _group_of(self, volume: Object) -> Group:
+        spec = volume["spec"]
+        access_modes = tuple(spec.get("accessModes") or ())
+        return access_modes, spec.get("volumeMode", "Filesystem"), spec.get("volumeAttributesClassName") or "", self.is_chosen(volume)
 
     def _sized(self, volume: Object) -> SizedVolume:
         return SizedVolume(size_of(volume), self._arrivals[name_of(volume)], name_of(volume))
 
 
 def _pool_keys(volume: Object) -> Iterator[tuple[str, Label | None]]:
-    """Yield the keys of the pools that a volume belongs in. A volume that is not free belongs in none."""
+    """Yield the keys of the pools that a volume belongs in. One that the cache shows as taken belongs in none."""
     if volume["spec"].get("claimRef") is None and phase_of(volume) == "Available" and not is_terminating(volume):
         for label in (None, *labels_of(volume).items()):
             yield class_of(volume), label
-
-
-def _modes_of(volume: Object) -> Modes:
-    spec = volume["spec"]
-    return tuple(spec.get("accessModes") or ()), spec.get("volumeMode", "Filesystem"), spec.get("volumeAttributesClassName") or ""
 
 
 def _decrement(counts: Counter[str], key: str) -> None:

@@ -1,4 +1,4 @@
-"""The binder's index gives a claim the volume that a scan finds among those that are not chosen."""
+"""The binder's index gives a claim the volume that a scan finds, both with and without those that are chosen."""
 
 from functools import cache, partial
 
@@ -96,7 +96,9 @@ class Volumes(RuleBasedStateMachine):
         assert self.free.may_return(class_of(claim)) == any(class_of(each.volume) == class_of(claim) for each in self.unanswered)
         unclaimed = self.informer.indexed("class", class_of(claim))
         expected = best_match(claim, [volume for name, volume in unclaimed.items() if name not in self.chosen], delayed=False)
-        assert best_match(claim, self.free.candidates(claim), delayed=False) is expected
+        candidates = self.free.candidates(claim)
+        assert best_match(claim, [each for each in candidates if not self.free.is_chosen(each)], delayed=False) is expected
+        assert best_match(claim, candidates, delayed=False) is best_match(claim, unclaimed.values(), delayed=False)
         return expected
 
     @precondition(lambda self: self.unanswered)
