@@ -26,7 +26,6 @@ from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Nodes
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.faults.registry import all_kinds
-from kubesim.hosting.cluster.repeated_requests import RepeatedRequests
 from kubesim.testing import invariants, strategies
 from kubesim.testing.convergence import converge, has_schedule, is_hot_loop
 from kubesim.testing.endless_retries import RetryLimit
@@ -35,6 +34,7 @@ from kubesim.testing.generate.objects import HOSTNAME
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, initial_faults, request_faults
 from kubesim.testing.healing_machine import HealingMachine, call_hook, drawn_once, report_step, seeds
 from kubesim.testing.health import HealthWarning
+from kubesim.testing.hot_loops import hot_loop_failure, look_for_hot_loops
 from kubesim.testing.invariants.at_writes import WriteChecks
 from kubesim.testing.invariants.final_checks import is_from_dump
 from kubesim.testing.invariants.placement import placeable_pods
@@ -114,7 +114,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
                 WriteChecks(cluster).attach()
         cluster.parts.kubelets.rejections.observers.append(partial(relieve_flooded_node, cluster))
         if cluster.config.is_spread:
-            cluster.supervisor.repeated_requests = RepeatedRequests(cluster.supervisor)
+            look_for_hot_loops(cluster)
         self.__health_check = MachineHealth(cluster)
         self.__last_hits = LastHits(cluster)
         call_hook(self.setup)
@@ -366,11 +366,15 @@ class ClusterMachine(HealingMachine, is_built_in=True):
             self._kubesim.finish_unless_ended()
         finally:
             error = self._kubesim.note_failure()
+            has_cluster = "cluster" in vars(self)  # an example may end before its first step
+            hot_loop = hot_loop_failure(self.cluster) if error is not None and has_cluster else None
             if error is not None:
-                self.__explain(error)
-                self.__name_imports(error)
-            if "cluster" in vars(self):  # an example may end before its first step
+                self.__explain(hot_loop or error)
+                self.__name_imports(hot_loop or error)
+            if has_cluster:
                 self.cluster.__exit__(None, None, None)
+            if hot_loop is not None:
+                raise hot_loop from error
 
 
 def _printed_classes(value: object) -> Iterator[str]:

@@ -1,14 +1,16 @@
-"""On several control planes, a ``ClusterMachine`` reports a request that is repeated without a pause, and no other busy program."""
+"""On several control planes, a ``ClusterMachine`` warns of a request that is repeated without a pause, and of no other program."""
 
 import threading
 import time
 from contextlib import suppress
+from itertools import count
 
 import pytest
 
 from kubesim import Cluster, NotConverged
 from kubesim.hosting.cluster import repeated_requests
-from kubesim.testing import ClusterMachine, builders
+from kubesim.testing import ClusterMachine, InconclusiveWarning, builders
+from kubesim.testing.console import console
 
 pytestmark = pytest.mark.slow
 client = pytest.importorskip("kubernetes.client")
@@ -81,11 +83,52 @@ def patches_beside_another_thread(cluster):
 
 
 @pytest.mark.parametrize("program", [patches, retries_a_conflict, resumes_an_expired_watch, patches_beside_another_thread])
+@pytest.mark.filterwarnings("error:hot loop")
 def test_a_hot_loop_is_reported(program):
     with pytest.raises(NotConverged, match=rf"hot loop: {program.__name__} sent .*configmaps.* {REPEATS_MAX} times without a pause"):
         run_to_end(program)
 
 
+def polls_until_ready(cluster):
+    cluster.apply(builders.deployment("web", 1, minReadySeconds=1))
+    cluster.add_nodes(1)
+    while not client.AppsV1Api().read_namespaced_deployment("web", "default").status.available_replicas:
+        pass
+
+
+@pytest.mark.parametrize("program", [patches, polls_until_ready])
+def test_a_hot_loop_that_ends_gets_only_a_warning(program, capsys, monkeypatch):
+    monkeypatch.setattr(console, "uncaptured", None)
+    with pytest.warns(InconclusiveWarning, match=f"hot loop: {program.__name__} sent") as caught:
+        run_to_end(program)
+    assert len(caught) == 1
+    assert str(caught[0].message) in capsys.readouterr().err
+
+
+def never_stops():
+    for number in count():
+        stamp(number)
+
+
+@pytest.mark.filterwarnings("ignore:hot loop")
+def test_a_hot_loop_without_end_is_reported_at_the_timeout(monkeypatch):
+    monkeypatch.setattr(ClusterMachine, "_kubesim_timeouts", ["2s"])
+    with pytest.raises(NotConverged, match="hot loop: never_stops sent PATCH"):
+        run_example(lambda cluster: cluster.spawn(never_stops))
+
+
+@pytest.mark.filterwarnings("ignore:hot loop")
+def test_a_hot_loop_that_has_ended_hides_no_later_failure():
+    def fails_later(cluster):
+        patches(cluster)
+        time.sleep(1)
+        raise AssertionError("another bug")
+
+    with pytest.raises(AssertionError, match="another bug"):
+        run_to_end(fails_later)
+
+
+@pytest.mark.filterwarnings("error:hot loop")
 def test_a_handler_that_triggers_itself_is_reported():
     def register():
         @kopf.on.event("configmaps", field="metadata.name", value="settings")

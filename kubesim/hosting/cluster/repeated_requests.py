@@ -6,16 +6,17 @@ crosses the simulated network. The clock then goes on, and the same loop could s
 Only HTTP requests count. One is a *repeat* if it begins in the very instant in which a request with the same ``RequestKey`` has ended.
 So the count starts again after any sleep, however short, and after a request for something else. The requests of another thread do not
 reset it.
+
+A long series of repeats fails no run by itself, because it may still end, as when a program polls until a Deployment is ready.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api.errors import ApiError
 from kubesim.faults.interceptor import RequestInfo
-from kubesim.hosting.contract import HotLoop
 from kubesim.kernel.time import MILLISECOND
 
 if TYPE_CHECKING:
@@ -34,15 +35,24 @@ class RequestKey(NamedTuple):
 
 
 class RepeatedRequests:
-    """Counts the repeats of each request, and fails the run with ``HotLoop`` if there are too many."""
+    """Counts the repeats of each request, and calls ``on_hot_loop`` with a message when a series reaches ``REPEATS_MAX``."""
 
-    def __init__(self, supervisor: "Supervisor") -> None:
+    def __init__(self, supervisor: "Supervisor", on_hot_loop: Callable[[str], object]) -> None:
         self._supervisor = supervisor
+        self._on_hot_loop = on_hot_loop
+        self._last_hot_loop = ""  # describes the last request of a series of ``REPEATS_MAX`` or more
+        self._last_hot_loop_ns = 0
         self._instant_ns = 0
         self._counts: dict[RequestKey, int] = {}  # the length of each series of repeats whose last request has ended at ``_instant_ns``
         self._created_counts: Counter[str] = Counter()  # by user
         self._server_error_counts: Counter[str] = Counter()  # by user
         supervisor.response_observers.append(self._on_response)
+
+    @property
+    def running_hot_loop(self) -> str:
+        """The message for a hot loop that is still going, or "" if there is none."""
+        is_running = self._supervisor.kernel.now_ns - self._last_hot_loop_ns < SLOW_REQUEST_NS
+        return self._last_hot_loop if is_running else ""
 
     def _on_response(self, request: RequestInfo, error: ApiError | None) -> None:
         if error is None and request.verb == "create":
@@ -81,7 +91,9 @@ class RepeatedRequests:
         return self._counts
 
     def _note(self, key: RequestKey, count: int) -> None:
-        if count < REPEATS_MAX:
-            self._counts_of_now()[key] = count
-        else:
-            self._supervisor.fail(HotLoop(f"hot loop: {key.user} sent {key.description} {count} times without a pause"))
+        self._counts_of_now()[key] = count
+        if count >= REPEATS_MAX:
+            self._last_hot_loop = f"hot loop: {key.user} sent {key.description} {count} times without a pause"
+            self._last_hot_loop_ns = self._supervisor.kernel.now_ns
+        if count == REPEATS_MAX:
+            self._on_hot_loop(self._last_hot_loop)
