@@ -162,11 +162,12 @@ class PersistentVolumeBinder(ControllerBase):
 
 
 def _is_best_match_chosen(claim: Object, view: View) -> bool:
-    """Whether a PVC names no PV, and the unreserved PV that suits it best has just been chosen for another PVC."""
+    """Whether a PVC names no PV, and the PV that suits it best has just been chosen for another PVC."""
     available = view.derived(AvailableVolumes)
     if claim["spec"].get("volumeName") or available.has_chosen(claim):
         return False
-    volume = best_match(claim, available.candidates(claim), delayed=False)
+    prebound = view.indexed(VOLUMES, "claim", key_of(claim)).values()
+    volume = best_match(claim, [*prebound, *available.candidates(claim)], delayed=False)
     return volume is not None and available.is_chosen(volume)
 
 

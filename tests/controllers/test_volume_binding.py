@@ -175,3 +175,16 @@ def test_a_claim_is_deferred_again_while_others_take_its_best_match() -> None:
         lab.create(_claim(**spec) | {"metadata": {"name": f"data-{number}"}})
     lab.run(1)
     assert [claim["spec"].get("volumeName") for claim in lab.all("persistentvolumeclaims")] == [*"abcfde"]
+
+
+def test_a_claim_with_a_reserved_volume_is_not_deferred() -> None:
+    lab = Lab()
+    lab.create(_volume("kept", **RESERVED))
+    for number in range(10):
+        lab.create(_volume(f"free-{number}"))
+    lab.run(1)
+    for number in range(10):
+        lab.create(_claim() | {"metadata": {"name": f"other-{number}"}})
+    lab.create(_claim())
+    lab.run(0.03)
+    assert lab.get("persistentvolumeclaims", "data")["spec"].get("volumeName") == "kept"
