@@ -65,6 +65,8 @@ class Children:
         On Linux their descendants are killed too. A kubectl behind a shell would outlive its kubeconfig, and use its default address.
         """
         for child in reversed(self.running()):
+            if child.poll() is not None:  # the program may have reaped it with ``os.waitpid``, and another process may have its pid now
+                continue
             _, *descendants = procfs.descendants(child.pid)  # first, since the end of a process gives its children another parent
             child.kill()
             for pid in descendants:
