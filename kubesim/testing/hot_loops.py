@@ -1,7 +1,7 @@
-"""What a ``ClusterMachine`` with several control planes does when a program repeats one request without a pause.
+"""Reports a hot loop, in which a program repeats one HTTP request without sleeping, for a ``ClusterMachine`` with several control planes.
 
-Such a loop may still end, so at first it only gets a warning. If the example fails while the loop is going, as when the wait for
-convergence times out, the loop is reported as the cause.
+There each request takes virtual time, so a correct program may poll like this and then stop. A hot loop therefore gets only a warning.
+If the hypothesis example fails while the loop still runs, as at a timeout, ``NotConverged`` is raised from that failure.
 """
 
 import warnings
@@ -18,23 +18,23 @@ ADVICE = 'sleep between the requests, or add the warnings filter "error:hot loop
 
 
 def look_for_hot_loops(cluster: Cluster) -> None:
-    """Count the repeated requests of the cluster's programs from now on."""
+    """From now on, warn when one of the cluster's programs is in a hot loop."""
     supervisor = cluster.supervisor
     supervisor.repeated_requests = RepeatedRequests(supervisor, partial(_warn, supervisor))
 
 
-def _warn(supervisor: Supervisor, hot_loop: str) -> None:
-    message = f"{hot_loop}; {ADVICE}"
+def _warn(supervisor: Supervisor, description: str) -> None:
+    message = f"{description}; {ADVICE}"
     try:
         warnings.warn(message, InconclusiveWarning, stacklevel=1)
-    except InconclusiveWarning as error:  # a filter has made it an error, which must reach the test and not the program
+    except InconclusiveWarning as error:  # a warnings filter has made it an error; the program could catch that, so the test gets it
         supervisor.fail(error)
     else:
-        console.say(message)  # pytest shows warnings only at its end, and a loop without end looks like a hang until then
+        console.say(message)  # pytest prints warnings only after the last test, so an endless loop would look like a hang
 
 
 def hot_loop_failure(cluster: Cluster) -> NotConverged | None:
-    """Return the error for a hot loop that is still going, or None."""
+    """Return a ``NotConverged`` that describes the hot loop that still runs, or None if there is none."""
     supervisor = cluster.supervisor
     repeats = supervisor.repeated_requests
     if repeats is None or not repeats.running_hot_loop:
