@@ -6,7 +6,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
-from kubesim.scheduler import SchedulerConfig
+from kubesim.scheduler import ScalarPlugin, SchedulerConfig
 from kubesim.studies.replay.batch import stalls
 from kubesim.testing import builders
 from tests.studies.conservation import check_time_is_conserved
@@ -170,3 +170,17 @@ def test_a_late_scheduler_does_not_keep_the_queue_suspending_jobs(jobs, node_cou
     queue = BatchQueue(rank=lambda jobs, now: jobs.running * 1.0, suspend=True)
     results = kubesim.replay(jobs, nodes, queue=queue, scheduler_config=SchedulerConfig(cycle_ns=1_000_000), until="35s")
     assert 10 < results.metrics["suspensions"] < 200
+
+
+class AllowsAll(ScalarPlugin):
+    name = "AllowsAll"
+
+    def filter_node(self, pod, node):
+        return None
+
+
+def test_a_job_that_is_given_up_before_the_scheduler_sees_an_end_starts_later():
+    queue = BatchQueue(rank=lambda jobs, now: -jobs.index, interval="10s", suspend=True)
+    jobs = jobs_of((0, 100, 8), (5, 0, 8))
+    results = replay_in_each_way(jobs, queue=queue, watch_latency="1ms", scheduler_plugins=[AllowsAll])
+    assert results.jobs["state"] == ["Completed", "Completed"]

@@ -97,6 +97,7 @@ cdef class Dispatcher(PolledQueue):
     cdef bint has_suspended            # the current decision has suspended a unit
     cdef Py_ssize_t restart_count      # the decisions that did so and were abandoned, since the last change or timer
     cdef int64_t change_count          # how often a job has arrived, a Pod has ended other than by suspension, or the nodes have changed
+    cdef int64_t end_seen_ns           # when the scheduler sees the last such end of a Pod
     cdef dict forbidden                # each given-up unit that the scheduler may not place -> ``change_count`` when it was given up
     cdef Py_ssize_t idle_count         # the intervals in a row without such a change, and without a unit that was about to end
     cdef public object stalls, demand
@@ -221,6 +222,7 @@ cdef class Dispatcher(PolledQueue):
         # has seen it.
         if state != SUSPENDED:
             self.note_change()
+            self.end_seen_ns = self.now_ns() + self.latency_ns
             self.wake(self.latency_ns)
 
     cpdef int on_job_end(self, Py_ssize_t job) except -1:
@@ -488,7 +490,8 @@ cdef class Dispatcher(PolledQueue):
         if self.jobs.state_P[unit] == WAITING and not stays_forbidden:
             self.release(unit, None)
         if forbids:
-            self.forbidden[unit] = self.change_count
+            # A plugin's trial asks the scheduler, so an end that the scheduler has yet to see counts as a later change.
+            self.forbidden[unit] = self.change_count - (self.now_ns() < self.end_seen_ns)
             self.strategy.keep_in_order(unit)
             self.player.forbid_placement(unit)
         self.set_state(unit, GIVEN_UP)
