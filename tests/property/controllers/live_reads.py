@@ -6,7 +6,7 @@ Each check gets the objects as they are after the write, and yields a phrase for
 from kubesim.api import meta
 from kubesim.testing.invariants import rules
 from kubesim.testing.invariants.controllers.job_outcomes import _deletes_only_expired_jobs
-from kubesim.testing.invariants.controllers.owners import _owner
+from kubesim.testing.invariants.controllers.owners import ORPHAN, _is_deleted_with, _owner
 from kubesim.testing.invariants.controllers.volumes import _claim_of
 from kubesim.testing.invariants.state import REPLICA_SETS, REVISIONS, VOLUMES, controller_uid
 from kubesim.testing.invariants.terms import condition, describe
@@ -27,8 +27,11 @@ def respects_living_owners(state, write):
     """Upstream: isDangling in garbagecollector.go."""
     kept_uids = [] if write.action == "delete" else [each["uid"] for each in meta.owner_references_of(write.new)]
     for reference in meta.owner_references_of(write.old):
-        if reference["uid"] not in kept_uids and _is_living(_owner(state, write.old, reference)):
+        owner = None if reference["uid"] in kept_uids else _owner(state, write.old, reference)
+        if _is_living(owner):
             yield f"is taken from its living owner {reference['kind']} {reference['name']}"
+        elif write.action == "delete" and owner is not None and _is_deleted_with(owner, ORPHAN):
+            yield f"is to be orphaned by {describe(owner)}"
 
 
 def collects_only_from_missing_nodes(state, write):

@@ -37,6 +37,7 @@ UNSEEN_CHANGES = {
     "owners._adopts_and_releases_by_selector": "the orphan is deleted; the patch that adopts it names only its uid",
     "owners._creates_its_own": "the owner is deleted",
     "owners._deletes_its_own": "the Pod loses its owner reference",
+    "owners._deletes_only_garbage": "the owner's foreground deletion ends; live_reads.py has the cases that no lag excuses",
     "owners._waits_for_dependents": "a dependent is created",
     "replica_sets._counts": "a Pod's readiness changes",
     "replica_sets._creates_only_missing_pods": "the owner is scaled down",

@@ -63,7 +63,7 @@ HIDDEN_BUGS = {
     "namesake": (
         "is adopted by", "ReplicaSet", 0, "ownership:ownership_actions", 'live["metadata"]["uid"] != metadata["uid"]', "0", "controllers",
     ),
-    "unseen owner": ("is no garbage", "Secret", 9, "confirm:if_gone", "else [Requeue()]", "else then()", "controllers"),
+    "unseen owner": ("its living owner", "Secret", 9, "confirm:if_gone", "else [Requeue()]", "else then()", "controllers"),
     "unseen node": (
         "is on the existing", "Node", 0, "pod_gc:PodGarbageCollector._collect_orphaned",
         'get("nodes", "", node)', 'get("nodes", "", "other")', "controllers",
