@@ -109,6 +109,8 @@ class WriteChecks(WriteObserver):
         state.earlier.append(write)
         if controller == "job-controller" and write.resource == "pods" and write.action == "update" and spoils_count(write.old, write.new):
             state.miscounted_jobs.add(controller_uid(write.new))
+        if controller == "horizontal-pod-autoscaler-controller" and write.action == "update":
+            state.scaled_ns[key] = time_ns
 
     def _had_current_caches(self, write: Write) -> bool:
         """Whether the controller knew the written object, the reconciled one, and all that the last check has read."""

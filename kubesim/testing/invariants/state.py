@@ -85,6 +85,7 @@ class State:
         lost_while_ready: The nodes whose condition Ready last went from True to Unknown, and whose kubelet has not been back, if known.
         deserted_owners: The uids of the ReplicaSets from which a terminating Pod was taken since their last write, if that is known.
         miscounted_jobs: At a write, the uids of the Jobs whose visible Pods need not be those that they have counted.
+        scaled_ns: At a write, when each HorizontalPodAutoscaler has last scaled its target, by the autoscaler's key.
         started_ns: At a write, a time since which the controller manager has not restarted.
         tainted_since_ns: At a write, since when each node has had NoExecute taints, as far as that is known.
     """
@@ -100,6 +101,7 @@ class State:
         self.lost_while_ready: set[str] = set()
         self.deserted_owners: set[str] = set()
         self.miscounted_jobs: set[str] = set()
+        self.scaled_ns: dict[str, int] = {}
         self.started_ns = 0
         self.tainted_since_ns: dict[str, int] = {}
         self.lister = objects

@@ -4,6 +4,7 @@ import pytest
 
 from kubesim.testing import builders
 from kubesim.testing.generate.specs import manifest
+from kubesim.testing.generate.steps import NAMESPACE, Step, perform
 from kubesim.testing.invariants.contract import AT_WRITES
 from kubesim.testing.invariants.state import ATTACHMENTS
 from tests.property.controllers.lifecycle import expose_to_api_faults
@@ -102,3 +103,26 @@ def test_a_cron_job_lists_a_job_only_in_its_retry_if_the_response_was_lost():
         cluster.run_for("90s").inject("lost-answer", resource="jobs", verbs=["create"], times=1)
         [active] = cluster.run_for("80s").get("CronJob", "a")["status"]["active"]
         assert active["name"] == cluster.list("Job")[1]["metadata"]["name"]
+
+
+def test_a_dependent_may_go_just_after_the_foreground_deletion_of_its_owner_has_ended(cluster):
+    cluster.apply(manifest("v1", "Secret", None, "owner", metadata={"namespace": "default", "finalizers": ["example.com/hold"]}))
+    reference = {"apiVersion": "v1", "kind": "Secret", "name": "owner", "uid": cluster.get("Secret", "owner")["metadata"]["uid"]}
+    cluster.apply(manifest("v1", "Secret", None, "child", metadata={"namespace": "default", "ownerReferences": [reference]}))
+    cluster.run_for("1s").delete("Secret", "owner", propagationPolicy="Foreground")
+    assert [each["metadata"]["name"] for each in cluster.run_for("1s").list("Secret")] == ["owner"]
+
+
+def test_an_autoscaler_may_undo_a_scaling_that_a_conflict_has_kept_out_of_its_status(cluster):
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}
+    scale_down = {"stabilizationWindowSeconds": 0, "policies": [{"type": "Percent", "value": 50, "periodSeconds": 60}]}
+    spec = {"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 8, "behavior": {"scaleDown": scale_down}}
+    autoscaler = manifest("autoscaling/v2", "HorizontalPodAutoscaler", spec, "a", metadata={"namespace": NAMESPACE})
+    cluster.apply(builders.namespace(NAMESPACE), builders.deployment("a", 4, cpu="100m", namespace=NAMESPACE), autoscaler)
+    perform(cluster, Step("0s", "demand", ("Deployment", "320m")))
+    cluster.run_for("12m").parts.controllers.link.contested_count = 8
+    perform(cluster, Step("0s", "demand", ("Deployment", "1")))
+    cluster.run_until(lambda _: cluster.get("Deployment", "a", NAMESPACE)["spec"]["replicas"] == 8)
+    assert "lastScaleTime" not in cluster.run_for("1s").get("HorizontalPodAutoscaler", "a", NAMESPACE)["status"]
+    perform(cluster, Step("0s", "demand", ("Deployment", "160m")))
+    assert cluster.run_for("50s").get("Deployment", "a", NAMESPACE)["spec"]["replicas"] == 2

@@ -53,7 +53,10 @@ def _scales_within_limits(state: State, write: Write) -> Problems:
 def _rate_problems(state: State, autoscaler: Object, behavior: Object, before: int, after: int) -> Problems:
     """A policy limits the change since the start of its period. So only a first change in the period can be checked by itself."""
     policies = behavior.get("policies") or ()
-    quiet_seconds = state.seconds_since(field(autoscaler, "status", "lastScaleTime", default=0))
+    # As upstream, the status misses a scaling if its write has failed.
+    reported_time = field(autoscaler, "status", "lastScaleTime", default=0)
+    seen_ns = state.scaled_ns.get(meta.key_of(autoscaler), 0)
+    quiet_seconds = min(state.seconds_since(reported_time), state.seconds_since(seen_ns))
     if policies and all(quiet_seconds > each["periodSeconds"] + 1 for each in policies):
         steps = [each["value"] if each["type"] == "Pods" else before * each["value"] // 100 + 1 for each in policies]
         allowed = min(steps) if behavior.get("selectPolicy") == "Min" else max(steps)
