@@ -257,3 +257,16 @@ def test_a_watch_outlives_the_compaction_of_a_delete_that_no_apiserver_has_repor
     seen.clear()
     cluster.run_for("5m")
     assert "ADDED" in seen
+
+
+@pytest.mark.parametrize("gap", ["1s", "30s"])
+@pytest.mark.parametrize("image", ["app:1", "app:2"])
+def test_a_new_node_runs_the_static_pod_that_its_removed_namesake_had(gap, image):
+    cluster = Cluster(nodes=2)
+    cluster.add_static_pod("node-2", builders.pod("static", image="app:1"))
+    cluster.run_for("5s").remove_node("node-2")
+    cluster.run_for(gap).add_nodes([builders.node("node-2")])
+    cluster.add_static_pod("node-2", builders.pod("static", image=image))
+    mirror = cluster.run_for("5m").get("Pod", "static-node-2")
+    assert mirror["status"]["phase"] == "Running"
+    assert mirror["spec"]["containers"][0]["image"] == image
