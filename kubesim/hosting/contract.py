@@ -124,7 +124,7 @@ class Program:
         self.name = name
         self.last_error = ""
         self.log: deque[tuple[int, str]] = deque(maxlen=LOG_LINES_MAX)
-        self.failures = Failures(name, self._own_time_ns)
+        self.failures = Failures(name, self._own_time_ns, self._virtual_time_ns)
         self.wakeup = Wakeup(self.kernel, self._on_wakeup, delay_ns=0, priority=PRIORITY_LATE)
         self.start_count = 0
         self.disruption_count = 0  # faults of its process that may make it exit, such as pauses
@@ -226,6 +226,9 @@ class Program:
         kernel.cancel(self._timer)
         function = function or self.wakeup.set
         self._timer = 0 if time_ns is None else kernel.at(max(time_ns, kernel.now_ns), function, priority=PRIORITY_BACKGROUND)
+
+    def _virtual_time_ns(self) -> int:
+        return self.kernel.now_ns
 
     def _own_time_ns(self) -> int:
         return self.kernel.now_ns if self.wall_clock_ns is None else self.wall_clock_ns()

@@ -11,7 +11,7 @@ FAILING, FAILED = "failing", "failed"  # the codes of a failure that lasts, and 
 FAILURES_MAX = 3  # this many failures, with no success after them, are serious
 MESSAGE_CHARS_MAX = 300
 STREAKS_MAX = 10_000
-CAUSE_NS_MAX = SECOND  # a fault is taken for the cause of an error that is logged within this time
+CAUSE_NS_MAX = SECOND  # a fault is taken for the cause of an error that is logged within this virtual time
 FIRST_MESSAGES_MAX = 2  # work may wait for something before it meets its bug
 KOPF_OUTCOME = re.compile(
     r"(?:\[(?P<object>[^]\s]+)\] )?(?P<work>(?:Handler|Timer|Daemon) '(?P<name>[^']+)') (?P<outcome>succeeded|failed.*)"
@@ -66,19 +66,24 @@ class _Streak:
 
 
 class Failures:
-    """The failure streaks of the program ``name``, by the kind of work and its object. ``now_ns`` reads the program's clock."""
+    """The failure streaks of the program ``name``, by the kind of work and its object.
 
-    def __init__(self, name: str, now_ns: Callable[[], int]) -> None:
+    ``now_ns`` reads the program's clock, by which it retries. ``virtual_ns`` reads the cluster's, if that may be another one. The age
+    of a fault is virtual, since all of a command's errors in a virtual hour may fall into one real second.
+    """
+
+    def __init__(self, name: str, now_ns: Callable[[], int], virtual_ns: Callable[[], int] | None = None) -> None:
         self.lasting_ns = MINUTE  # work that fails for a shorter time may only be waiting for something
         self._name = name
         self._now_ns = now_ns
+        self._virtual_ns = virtual_ns or now_ns
         self._streaks: dict[tuple[str, str], _Streak] = {}
         self._has_succeeded: set[str] = set()
         self._last_fault_ns: int | None = None
 
     def on_fault(self) -> None:
         """Note that a fault has just hit a request, a watch or the connection of the program."""
-        self._last_fault_ns = self._now_ns()
+        self._last_fault_ns = self._virtual_ns()
 
     def fail(self, work: str, subject: str, message: str, symptom: str = "reconcile", ends_silently: bool = False) -> None:
         """Record that ``work``, such as "the reconcile", has failed for the object ``subject``."""
@@ -90,7 +95,7 @@ class Failures:
         streak.last_ns = now_ns
         streak.message = message[:MESSAGE_CHARS_MAX]
         streak.ends_silently = ends_silently
-        is_fault_recent = self._last_fault_ns is not None and now_ns - self._last_fault_ns < CAUSE_NS_MAX
+        is_fault_recent = self._last_fault_ns is not None and self._virtual_ns() - self._last_fault_ns < CAUSE_NS_MAX
         streak.follows_fault = ends_silently and is_fault_recent
         streak.count += 1
         if len(streak.first_messages) < FIRST_MESSAGES_MAX and streak.message not in streak.first_messages:

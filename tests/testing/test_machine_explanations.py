@@ -1,6 +1,7 @@
 """What a ``ClusterMachine`` blames on its faults."""
 
 import logging
+import sys
 import time
 import warnings
 from contextlib import suppress
@@ -113,3 +114,50 @@ def test_a_failure_names_the_write_at_which_an_outage_began():
     [hit] = hits_in_notes(RequestFault("lose-quorum", after=2), control_planes=3)
     assert hit.startswith("the fault lose-quorum hit install")
     assert hit.endswith("patch configmaps default/map-2")
+
+
+COMMAND = """
+import os, sys
+from kubernetes import client, config, watch
+config.load_kube_config(os.environ["KUBECONFIG"])
+api = client.CoreV1Api()
+for event in watch.Watch().stream(api.list_namespaced_config_map, "default", field_selector="metadata.name=settings"):
+    try:
+        api.patch_namespace("default", {"metadata": {"labels": event["object"].data}})
+        is_failing = sys.argv[1] == "always"
+    except client.ApiException:
+        is_failing = True
+    if is_failing:
+        print("ERROR no template", file=sys.stderr, flush=True)
+"""
+
+
+def warnings_about_command(fails, edits_with_fault):
+    """Run a command through four edits. They are ten virtual minutes apart, but may all fall into one real second."""
+
+    class Editing(ClusterMachine):
+        nodes = 0
+
+        def setup(self):
+            self.cluster.add_operator([sys.executable, "-c", COMMAND, fails])
+
+    def steps(state):
+        for edit in range(4):
+            if edit in edits_with_fault:
+                state.cluster.inject("unavailable", resource="namespaces", times=1)
+            state.cluster.apply(builders.config_map("settings", edit=str(edit)))
+            state.cluster.run_for("10m")
+
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        play(Editing, steps)
+    return [str(each.message) for each in caught if "keeps failing" in str(each.message)]
+
+
+def test_an_early_fault_does_not_excuse_the_later_errors_of_a_command():
+    [message] = warnings_about_command("always", edits_with_fault=[0])
+    assert "no template" in message
+
+
+def test_a_command_that_logs_only_after_faults_does_not_keep_failing():
+    assert warnings_about_command("after faults", edits_with_fault=range(4)) == []
