@@ -3,6 +3,7 @@
 import asyncio
 import os
 import subprocess
+import sys
 import time
 import weakref
 from contextlib import suppress
@@ -133,3 +134,18 @@ def test_a_command_behind_a_shell_is_killed_with_the_program():
 
     with result_of(run) as output:
         assert output.read() == b""
+
+
+def test_a_detached_descendant_outlives_the_program():
+    launcher = "import subprocess; subprocess.run('echo started; read word; echo $word', shell=True, start_new_session=True)"
+
+    def run():
+        child = subprocess.Popen([sys.executable, "-c", launcher], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert child.stdout.readline() == b"started\n"
+        return child.stdin, child.stdout
+
+    to_shell, from_shell = result_of(run)
+    with to_shell:
+        to_shell.write(b"survived\n")
+    with from_shell:
+        assert from_shell.read() == b"survived\n"

@@ -63,6 +63,7 @@ class Children:
         """Kill the running subprocesses, the newest first, wait for them, and release them.
 
         On Linux their descendants are killed too. A kubectl behind a shell would outlive its kubeconfig, and use its default address.
+        A descendant that has detached itself into another session is meant to live on.
         """
         for child in reversed(self.running()):
             if child.poll() is not None:  # the program may have reaped it with ``os.waitpid``, and another process may have its pid now
@@ -71,6 +72,7 @@ class Children:
             child.kill()
             for pid in descendants:
                 with suppress(ProcessLookupError, PermissionError):
-                    os.kill(pid, signal.SIGKILL)
+                    if os.getsid(pid) == os.getsid(child.pid):  # the child keeps its session until it is reaped
+                        os.kill(pid, signal.SIGKILL)
             child.wait()
         self._release_ended()
