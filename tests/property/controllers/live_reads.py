@@ -25,6 +25,8 @@ def adopts_only_for_a_living_owner(state, write):
 
 def respects_living_owners(state, write):
     """Upstream: isDangling in garbagecollector.go."""
+    if write.action == "delete" and not meta.owner_references_of(write.old):  # the delete's preconditions exclude this
+        yield "has no owner"
     kept_uids = [] if write.action == "delete" else [each["uid"] for each in meta.owner_references_of(write.new)]
     for reference in meta.owner_references_of(write.old):
         owner = None if reference["uid"] in kept_uids else _owner(state, write.old, reference)

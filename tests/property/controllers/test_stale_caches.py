@@ -126,3 +126,24 @@ def test_an_autoscaler_may_undo_a_scaling_that_a_conflict_has_kept_out_of_its_st
     assert "lastScaleTime" not in cluster.run_for("1s").get("HorizontalPodAutoscaler", "a", NAMESPACE)["status"]
     perform(cluster, Step("0s", "demand", ("Deployment", "160m")))
     assert cluster.run_for("50s").get("Deployment", "a", NAMESPACE)["spec"]["replicas"] == 2
+
+
+def release_dependent_and_delete_owner(cluster):
+    cluster.apply(builders.config_map("owner"))
+    reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": cluster.get("ConfigMap", "owner")["metadata"]["uid"]}
+    cluster.apply(manifest("v1", "Secret", None, "child", metadata={"namespace": "default", "ownerReferences": [reference]}))
+    delay_events(cluster.run_for("5s"), "secrets")
+    cluster.patch("Secret", "child", {"metadata": {"ownerReferences": None}})
+    cluster.run_for("1s").delete("ConfigMap", "owner")
+    cluster.run_for("2m")
+
+
+def test_a_dependent_stays_if_the_collector_has_yet_to_see_its_release(cluster):
+    release_dependent_and_delete_owner(cluster)
+    assert [each["metadata"]["name"] for each in cluster.list("Secret")] == ["child"]
+
+
+def test_a_collector_that_deletes_without_the_version_is_noticed(cluster, monkeypatch):
+    plant(monkeypatch, "garbage_collector:_delete", ', "resourceVersion": metadata["resourceVersion"]', "")
+    with pytest.raises(AssertionError, match="has no owner"):
+        release_dependent_and_delete_owner(cluster)
