@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -149,3 +150,13 @@ def test_a_detached_descendant_outlives_the_program():
         to_shell.write(b"survived\n")
     with from_shell:
         assert from_shell.read() == b"survived\n"
+
+
+@pytest.mark.skipif(not procfs.IS_AVAILABLE, reason="needs /proc")
+def test_a_command_is_killed_although_a_waiting_thread_reaps_its_shell_at_once(monkeypatch):
+    def kill_and_reap(shell):
+        shell.send_signal(signal.SIGKILL)
+        shell.wait()
+
+    monkeypatch.setattr(subprocess.Popen, "kill", kill_and_reap)
+    test_a_command_behind_a_shell_is_killed_with_the_program()

@@ -63,16 +63,25 @@ class Children:
         """Kill the running subprocesses, the newest first, wait for them, and release them.
 
         On Linux their descendants are killed too. A kubectl behind a shell would outlive its kubeconfig, and use its default address.
-        A descendant that has detached itself into another session is meant to live on.
         """
         for child in reversed(self.running()):
             if child.poll() is not None:  # the program may have reaped it with ``os.waitpid``, and another process may have its pid now
                 continue
-            _, *descendants = procfs.descendants(child.pid)  # first, since the end of a process gives its children another parent
+            descendants = _attached_descendants(child.pid)  # first, since the end of a process gives its children another parent
             child.kill()
             for pid in descendants:
                 with suppress(ProcessLookupError, PermissionError):
-                    if os.getsid(pid) == os.getsid(child.pid):  # the child keeps its session until it is reaped
-                        os.kill(pid, signal.SIGKILL)
+                    os.kill(pid, signal.SIGKILL)
             child.wait()
         self._release_ended()
+
+
+def _attached_descendants(pid: int) -> list[int]:
+    """Return the descendants of a process that are in its session. One in another session has been detached in order to live on."""
+    _, *descendants = procfs.descendants(pid)
+    attached = []
+    for descendant in descendants:
+        with suppress(ProcessLookupError, PermissionError):
+            if os.getsid(descendant) == os.getsid(pid):
+                attached.append(descendant)
+    return attached
