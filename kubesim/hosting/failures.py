@@ -68,8 +68,8 @@ class _Streak:
 class Failures:
     """The failure streaks of the program ``name``, by the kind of work and its object.
 
-    ``now_ns`` reads the program's clock, by which it retries. ``virtual_ns`` reads the cluster's, if that may be another one. The age
-    of a fault is virtual, since all of a command's errors in a virtual hour may fall into one real second.
+    ``now_ns`` reads the program's clock, by which it retries. ``virtual_ns`` reads the cluster's clock, and defaults to ``now_ns``.
+    A fault's age is measured on the cluster's clock, since all of a command's errors in a virtual hour may fall into one real second.
     """
 
     def __init__(self, name: str, now_ns: Callable[[], int], virtual_ns: Callable[[], int] | None = None) -> None:

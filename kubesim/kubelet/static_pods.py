@@ -103,7 +103,7 @@ class StaticPodWorker(PodWorker):
     def adopt_mirror(self, mirror: Object) -> None:
         """Adopt a mirror Pod. One that is terminating, or belongs to another version of the manifest, is deleted."""
         metadata = mirror["metadata"]
-        self.mirrors.pop(self.api_uid, None)  # a late event can bring back an older mirror; the newer one must then be adopted again
+        self.mirrors.pop(self.api_uid, None)  # forget the previous mirror, which may be the newer one, so that its next event adopts it
         self.api_uid = metadata["uid"]
         self.mirrors[self.api_uid] = self
         self.pod = mirror
