@@ -140,7 +140,8 @@ def test_a_plan_costs_what_the_cheapest_set_of_nodes_that_runs_everything_does(o
             cluster.cordon(name)
         for name in sorted(set("abc") - set(kept)):
             cluster.drain(name)
-        return runs_completely(cluster)
+        # A Deployment may also become complete by taking the room of a DaemonSet's Pod.
+        return runs_completely(cluster) and all(each["spec"].get("nodeName") for each in cluster.list("Pod"))
 
     answer = whatif.plan(load(*objects), new or [], pools=[{"name": "main", "price": 1, "max": 5}])
     choices = [(kept, 0) for size in (1, 2, 3) for kept in combinations("abc", size)] + [("abc", 1), ("abc", 2)]
