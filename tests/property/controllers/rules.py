@@ -28,6 +28,7 @@ class Rules:
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
         self.own_pods: dict[tuple[str, str], int] = {}  # (controller, key) -> revision of its last write of a Pod for that key
+        self.may_lose_responses = False  # a controller learns the revision of its write only from the response
         lab.server.audit.append(self.on_write)
         self.follow()
 
@@ -46,7 +47,8 @@ class Rules:
         is_free = request.user in MAY_FORCE or request.user.startswith("system:node:") or not obj["spec"].get("nodeName")
         assert not is_forced or is_free, f"N8: {request!r} takes a Pod that may run"
         owner = owner_of(obj)
-        if owner is not None and READS_OWN_PODS.get(owner["kind"]) == request.user and request.verb in ("create", "delete"):
+        is_own_pod = owner is not None and READS_OWN_PODS.get(owner["kind"]) == request.user
+        if is_own_pod and request.verb in ("create", "delete") and not self.may_lose_responses:
             self.own_pods[request.user, f"{obj['metadata']['namespace']}/{owner['name']}"] = revision
         if owner is not None and owner["kind"] == "StatefulSet":
             self.one_process_of_an_identity(obj["metadata"]["name"])

@@ -156,6 +156,16 @@ class Trial(Disturbed):
         super().disturb(kind, *arguments)
         if kind == "crash":
             self.rules.follow()
+        elif kind == "requests":
+            self.rules.may_lose_responses = arguments[0] == "unanswered"
+
+    def release(self) -> None:
+        super().release()
+        self.rules.may_lose_responses = False
+
+    def heal(self) -> None:
+        super().heal()
+        self.rules.may_lose_responses = False
 
     def end(self) -> Counter[str]:
         """Everything that is left, when it has come to rest."""
@@ -238,6 +248,7 @@ def test_the_end_does_not_hang_on_the_seed(seed: int) -> None:
 
 @settings(max_examples=10, deadline=None)
 @example(0, ([(("hold", "pods"), 0.0)], [(("crash",), 0.0)], [(("hold", "pods"), 0.0)]))
+@example(0, ([(("hold", "pods"), 0.0)], [(("requests", "unanswered", 2), 0.0), (("hold", "pods"), 0.1)], [(("crash",), 1.0)]))
 @given(st.integers(0, 2**32), st.tuples(SCHEDULES, SCHEDULES, SCHEDULES))
 def test_the_end_is_that_of_a_run_without_faults(seed: int, schedules: tuple[list[Any], ...]) -> None:
     trial = Trial(seed)
