@@ -158,6 +158,7 @@ def test_a_recreate_waits_for_its_next_sync_if_its_last_old_pod_loses_its_owner(
     cluster.patch("Pod", pod["metadata"]["name"], {"metadata": {"ownerReferences": None}})
     assert len(cluster.run_for("30s").list("Pod")) == pod_count
     assert_kept(cluster, has_timers=True)
+    machine.teardown()
 
 
 def test_an_index_that_has_failed_and_succeeded_counts_twice():

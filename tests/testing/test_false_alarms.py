@@ -228,3 +228,15 @@ def test_a_pod_may_lose_its_owner_just_before_its_deletion(kind, delay):
 def test_a_null_item_is_edited_by_its_schema(items, values):
     [change] = Drawing({}).changes({"type": "array", "items": items}, [None], peers=())
     assert change.values == values
+
+
+def test_a_recreate_that_stops_although_its_old_pod_has_kept_its_owner_breaks_e1(monkeypatch):
+    machine = ClusterMachine()
+    cluster = machine.cluster
+    cluster.apply(builders.deployment("web", 1, strategy=RECREATE))
+    cluster.run_for("10s")
+    monkeypatch.setattr(deployment_controller, "_old_pods_running", lambda *_: True)
+    cluster.apply(builders.deployment("web", 1, image="web:2", strategy=RECREATE))
+    cluster.run_for("1m")
+    with pytest.raises(AssertionError, match=r"wants 1 Pods; its ReplicaSets want \[0\]"):
+        machine.check_converged()

@@ -54,7 +54,7 @@ def violations(objects: Lister, has_timers: bool = False) -> Iterator[str]:
             if _has_work_under_way(cluster):
                 return
             has_timers = True
-        _add_history(state, cluster)
+        add_history(state, cluster)
         running = set() if is_from_dump(cluster) else set(cluster.parts.controller_names)
         due = [check for check in FINAL_CHECKS if check.is_prompt or not has_timers]
         checks = [check for check in due if check.controller in running]
@@ -75,7 +75,7 @@ def _known_objects(objects: Lister, resource: str) -> list[Object]:
     return found
 
 
-def _add_history(state: State, cluster: Cluster) -> None:
+def add_history(state: State, cluster: Cluster) -> None:
     """Add what two checks need to know of the past. That is known only if ``WriteChecks`` observes the writes."""
     # ``audit`` lists the observers of the apiserver's writes. ``WriteChecks`` is the one that checks invariants at each write.
     followers = [each for each in cluster.apiserver.audit if isinstance(each, WriteChecks)]

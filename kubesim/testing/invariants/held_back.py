@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterator
 
 from kubesim.api import meta
 from kubesim.testing.invariants.admission import may_mutate
-from kubesim.testing.invariants.final_checks import cluster_of
+from kubesim.testing.invariants.final_checks import add_history, cluster_of
 from kubesim.testing.invariants.job_terms import has_failed, index_of, indexes, is_decided, is_managed, is_tracked
-from kubesim.testing.invariants.state import DEPLOYMENTS, JOBS, REPLICA_SETS, Lister, controller_uid, listed_or_empty
+from kubesim.testing.invariants.state import DEPLOYMENTS, JOBS, REPLICA_SETS, Lister, State, controller_uid, listed_or_empty
 from kubesim.testing.invariants.terms import condition, has, is_active
 from kubesim.types import Object
 
@@ -88,6 +88,7 @@ def without_held_back(objects: Lister, exempts_unschedulable: bool) -> Lister:
         held |= set(map(controller_uid, _held_back_pods(objects, exempts_unschedulable)))
         stuck_namespaces = _stuck_namespaces(objects)
         held |= {meta.uid_of(each) for each in workloads if meta.namespace_of(each) in stuck_namespaces}
+        held |= set(map(meta.uid_of, unwoken_recreates(objects)))
     held |= {controller_uid(each) for each in objects(REPLICA_SETS) if meta.uid_of(each) in held}
     held &= set(map(meta.uid_of, workloads))
     return lambda resource: [each for each in objects(resource) if held.isdisjoint((meta.uid_of(each), controller_uid(each)))]
@@ -98,6 +99,21 @@ def _stuck_namespaces(objects: Lister) -> set[str]:
     deleted = {meta.name_of(each) for each in listed_or_empty(objects, "namespaces") if meta.is_terminating(each)}
     pods = [pod for pod in objects("pods") if meta.namespace_of(pod) in deleted]
     return {meta.namespace_of(pod) for pod in pods if awaits_finalizer(pod) or awaits_replacement(objects, pod)}
+
+
+def unwoken_recreates(objects: Lister) -> Iterator[Object]:
+    """Yield the Deployments with the strategy Recreate whose last old Pod has lost its owner. As upstream, that Pod's end wakes no sync."""
+    cluster = cluster_of(objects)
+    if cluster is None:
+        return
+    state = State(objects)
+    add_history(state, cluster)
+    for deployment in objects(DEPLOYMENTS) if state.deserted_owners else ():
+        owned = state.children(deployment, REPLICA_SETS)
+        is_deserted = any(meta.uid_of(each) in state.deserted_owners for each in owned)
+        is_scaled_down = not any(each["spec"]["replicas"] for each in owned)
+        if is_deserted and is_scaled_down and deployment["spec"]["strategy"]["type"] == "Recreate":
+            yield deployment
 
 
 def _is_refused(objects: Lister, workload: Object) -> bool:
