@@ -102,7 +102,10 @@ def _stuck_namespaces(objects: Lister) -> set[str]:
 
 
 def unwoken_recreates(objects: Lister) -> Iterator[Object]:
-    """Yield the Deployments with the strategy Recreate whose last old Pod has lost its owner. As upstream, that Pod's end wakes no sync."""
+    """Yield the scaled-down Deployments with the strategy Recreate of which a terminating Pod has lost its owner.
+
+    As upstream, the removal of that Pod wakes no sync.
+    """
     cluster = cluster_of(objects)
     if cluster is None:
         return
