@@ -9,13 +9,15 @@ from contextlib import contextmanager
 import pytest
 
 from kubesim import Cluster
-from kubesim.api.meta import controller_of, finalizers_of, key_of, uid_of
+from kubesim.api.meta import controller_of, finalizers_of, is_terminating, key_of, name_of, namespace_of, phase_of, uid_of
 from kubesim.apiserver.metadata import equal_except_version
 from kubesim.controllers.budget_members import BudgetMembers
 from kubesim.testing.invariants.held_back import unwoken_recreates
+from kubesim.testing.invariants.state import DEPLOYMENTS, REPLICA_SETS, controller_uid
 
 COMPONENTS = ("kube-controller-manager", "kube-scheduler")
 SECONDS = 30  # longer than any batching of a controller, and than the scheduler's longest back-off
+ROLLOUT_DURATION = "15m"  # longer than the default progress deadline
 
 
 def is_change(request, obj):
@@ -74,8 +76,26 @@ def no_changes(cluster):
     assert not changes, f"a wake-up was lost; these writes came only after a restart: {changes}"
 
 
+def recreates_behind_ended_pods(cluster):
+    """Yield the Deployments with the strategy Recreate whose deleted Pod has ended, but is kept by a finalizer.
+
+    Upstream's controller watches only the removal of Pods. So the Pod's end wakes it only if the ReplicaSet counts terminating Pods.
+    """
+    ended = [pod for pod in cluster.objects("pods") if is_terminating(pod) and phase_of(pod) in ("Succeeded", "Failed")]
+    set_uids = set(map(controller_uid, ended))
+    replica_sets = [each for each in cluster.objects(REPLICA_SETS) if uid_of(each) in set_uids]
+    deployment_uids = {controller_uid(each) for each in replica_sets if "terminatingReplicas" not in each["status"]}
+    for deployment in cluster.objects(DEPLOYMENTS):
+        if uid_of(deployment) in deployment_uids and deployment["spec"]["strategy"]["type"] == "Recreate":
+            yield deployment
+
+
 def resync_cluster(cluster):
-    if any(unwoken_recreates(cluster.objects)):  # upstream loses this wake-up too, and a restart would start the whole rollout
+    # Upstream loses these wake-ups too. An edit makes up for them, since the restart would otherwise start a whole rollout.
+    unwoken = [*unwoken_recreates(cluster.objects), *recreates_behind_ended_pods(cluster)]
+    for each in unwoken:
+        cluster.patch("Deployment", name_of(each), {"metadata": {"annotations": {"woken": "true"}}}, namespace=namespace_of(each))
+    if unwoken and not cluster.run_for(ROLLOUT_DURATION).converged:  # a controller that keeps retrying also writes without a restart
         return
     with no_changes(cluster):
         for component in COMPONENTS:
