@@ -3,6 +3,7 @@
 import pytest
 
 from kubesim import Cluster
+from kubesim.api.conditions import get_condition
 from kubesim.apiserver.requests import Request, patch
 from kubesim.observe.stalled_rollouts import ANOTHER_SCALING
 from kubesim.selftest.lab import job
@@ -17,6 +18,7 @@ from tests.property.controllers.end_states import assert_desired_and_idle, resum
 from tests.property.controllers.lifecycle import GRACEFUL, assert_kept, check_lifecycle
 from tests.property.controllers.other_clients import allow, refuse
 from tests.property.test_convergence import Faults
+from tests.resync import resync_cluster
 
 pytestmark = pytest.mark.slow
 
@@ -158,7 +160,43 @@ def test_a_recreate_waits_for_its_next_sync_if_its_last_old_pod_loses_its_owner(
     cluster.patch("Pod", pod["metadata"]["name"], {"metadata": {"ownerReferences": None}})
     assert len(cluster.run_for("30s").list("Pod")) == pod_count
     assert_kept(cluster, has_timers=True)
+    machine.check_converged()
+    resync_cluster(cluster)
+    assert len(cluster.list("Pod")) == 1
     machine.teardown()
+
+
+@pytest.mark.parametrize(("version", "pod_count"), [("1.34", 1), ("1.36", 2)])
+def test_a_recreate_waits_for_its_next_sync_if_a_finalizer_keeps_its_ended_pod(version, pod_count):
+    cluster = Cluster(nodes=2, kubernetes_version=version)
+    web = deployment("web", 1, strategy={"type": "Recreate"})
+    web["spec"]["template"]["metadata"] |= {"annotations": {"kubesim.dev/stop-delay": "10s"}, "finalizers": ["example.com/hold"]}
+    cluster.apply(web)
+    cluster.run_for("10s").apply(deployment("web", 1, image="web:2", strategy={"type": "Recreate"}))
+    assert len(cluster.run_for("15m").list("Pod")) == pod_count
+    resync_cluster(cluster)
+    assert len(cluster.list("Pod")) == 2
+
+
+def test_a_scheduler_with_a_lagging_watch_moves_no_transition_time_back():
+    """At its second attempt, the scheduler has not yet seen its first patch. At the third, it has seen only that one."""
+    cluster = Cluster(nodes=1, watch_latency="1500ms")
+    pod = builders.pod("db")
+    pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    claim_spec = {"storageClassName": "", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    times = []
+
+    def record(_now_ns, request, obj, _revision):
+        if (request.user, request.subresource) == ("kube-scheduler", "status"):
+            times.append(get_condition(obj, "PodScheduled")["lastTransitionTime"])
+
+    cluster.apiserver.audit.append(record)
+    cluster.run_for("10s").apply(pod)
+    cluster.run_for("1s").apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": claim_spec})
+    cluster.run_for("1s").patch("PersistentVolumeClaim", "data", {"metadata": {"labels": {"edited": "true"}}})
+    cluster.run_for("1m")
+    assert len(set(times)) > 1
+    assert times == sorted(times)
 
 
 def test_an_index_that_has_failed_and_succeeded_counts_twice():

@@ -85,14 +85,14 @@ class ApiPublisher(Publisher):
             self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status").trusted())
 
     def _condition(self, info: PodInfo, old: Object | None, failure: Failure) -> Object:
-        time = format_time(self._kernel.now_ns)
-        if old is not None and old["status"] == FALSE:
-            time = old.get("lastTransitionTime", time)
         condition: Object = {"type": "PodScheduled"}
         generation = info.obj["metadata"].get("generation")
         if generation:
             condition["observedGeneration"] = generation
-        condition |= {"status": FALSE, "lastProbeTime": None, "lastTransitionTime": time}
+        condition |= {"status": FALSE, "lastProbeTime": None}
+        # As upstream, the patch leaves out an unchanged time. ``old`` comes from the watch, so its time may precede the stored one.
+        if old is None or old["status"] != FALSE or "lastTransitionTime" not in old:
+            condition["lastTransitionTime"] = format_time(self._kernel.now_ns)
         return condition | {"reason": failure.reason, "message": failure.message}
 
     def _recorder(self, info: PodInfo) -> SeriesRecorder:
