@@ -79,7 +79,7 @@ def no_changes(cluster):
 def recreates_behind_ended_pods(cluster):
     """Yield the Deployments with the strategy Recreate whose deleted Pod has ended, but is kept by a finalizer.
 
-    Upstream's controller watches only the removal of Pods. So the Pod's end wakes it only if the ReplicaSet counts terminating Pods.
+    As upstream, the Pod's end wakes a Deployment only by changing its ReplicaSet's ``terminatingReplicas``, which 1.34 does not have.
     """
     ended = [pod for pod in cluster.objects("pods") if is_terminating(pod) and phase_of(pod) in ("Succeeded", "Failed")]
     set_uids = set(map(controller_uid, ended))
@@ -91,12 +91,12 @@ def recreates_behind_ended_pods(cluster):
 
 
 def resync_cluster(cluster):
-    # Upstream loses these wake-ups too. An edit makes up for them, since the restart would otherwise start a whole rollout.
+    # As upstream, nothing wakes these Deployments. Wake them with an edit, or the restart below would start their rollouts.
     unwoken = [*unwoken_recreates(cluster.objects), *recreates_behind_ended_pods(cluster)]
     for each in unwoken:
         cluster.patch("Deployment", name_of(each), {"metadata": {"annotations": {"woken": "true"}}}, namespace=namespace_of(each))
-    if unwoken and not cluster.run_for(ROLLOUT_DURATION).converged:  # a controller that keeps retrying also writes without a restart
-        return
+    if unwoken and not cluster.run_for(ROLLOUT_DURATION).converged:
+        return  # the writes of a controller that keeps retrying would be blamed on the restart
     with no_changes(cluster):
         for component in COMPONENTS:
             cluster.heal(cluster.crash(component))

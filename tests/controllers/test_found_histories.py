@@ -179,7 +179,7 @@ def test_a_recreate_waits_for_its_next_sync_if_a_finalizer_keeps_its_ended_pod(v
 
 
 def test_a_scheduler_with_a_lagging_watch_moves_no_transition_time_back():
-    """At its second attempt, the scheduler has not yet seen its first patch. At the third, it has seen only that one."""
+    """At its second attempt, the scheduler has not yet seen its first patch. At the third, it has seen only that older time."""
     cluster = Cluster(nodes=1, watch_latency="1500ms")
     pod = builders.pod("db")
     pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]

@@ -90,7 +90,7 @@ class ApiPublisher(Publisher):
         if generation:
             condition["observedGeneration"] = generation
         condition |= {"status": FALSE, "lastProbeTime": None}
-        # As upstream, the patch leaves out an unchanged time. ``old`` comes from the watch, so its time may precede the stored one.
+        # As upstream, leave out an unchanged time. ``old`` may be stale, and sending its time could move the stored one back.
         if old is None or old["status"] != FALSE or "lastTransitionTime" not in old:
             condition["lastTransitionTime"] = format_time(self._kernel.now_ns)
         return condition | {"reason": failure.reason, "message": failure.message}
