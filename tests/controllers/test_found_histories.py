@@ -178,9 +178,10 @@ def test_a_recreate_waits_for_its_next_sync_if_a_finalizer_keeps_its_ended_pod(v
     assert len(cluster.list("Pod")) == 2
 
 
-def test_a_scheduler_with_a_lagging_watch_moves_no_transition_time_back():
-    """At its second attempt, the scheduler has not yet seen its first patch. At the third, it has seen only that older time."""
-    cluster = Cluster(nodes=1, watch_latency="1500ms")
+@pytest.mark.parametrize("seed", range(24))
+def test_a_scheduler_with_a_lagging_watch_moves_no_transition_time_back(seed):
+    """Each attempt ties with the event of the last patch. If the attempts win, the second stores a later time than the third sees."""
+    cluster = Cluster(nodes=1, watch_latency="1s", shuffle_ties=True, seed=seed)
     pod = builders.pod("db")
     pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     claim_spec = {"storageClassName": "", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
@@ -193,9 +194,9 @@ def test_a_scheduler_with_a_lagging_watch_moves_no_transition_time_back():
     cluster.apiserver.audit.append(record)
     cluster.run_for("10s").apply(pod)
     cluster.run_for("1s").apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": claim_spec})
-    cluster.run_for("1s").patch("PersistentVolumeClaim", "data", {"metadata": {"labels": {"edited": "true"}}})
+    cluster.run_for("1s").add_nodes(1)
     cluster.run_for("1m")
-    assert len(set(times)) > 1
+    assert len(times) == 3
     assert times == sorted(times)
 
 
