@@ -271,9 +271,12 @@ class Networking:
 
     def _pod_with_address(self, source: str) -> Object:
         key = source if "/" in source else f"default/{source}"
+        namespace, _, name = key.partition("/")
         pod = self._pods.objects.get(key)
+        if pod is None or not value_at(pod, "status.podIP"):  # the watch lags, and the caller may have seen the Pod run already
+            pod = self._control_plane.apiserver.peek("pods", namespace, name)
         if pod is None:
-            raise not_found("pods", key.partition("/")[2])
+            raise not_found("pods", name)
         if not value_at(pod, "status.podIP"):
             raise ValueError(f"pod: {key!r}: it has no address yet; expected a running Pod")
         return pod

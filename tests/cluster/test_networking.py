@@ -234,3 +234,16 @@ def test_only_a_sidecar_answers_while_a_later_init_container_runs(cluster):
     assert cluster.connect("client", f"http://{status['podIP']}:9000")
     assert cluster.connect(None, f"http://{status['hostIP']}:9001")
     assert cluster.connect("client", f"http://{status['podIP']}:80").outcome == "refused"
+
+
+@pytest.mark.parametrize("options", [{}, {"watch_latency": "700ms"}, {"control_planes": 3}])
+def test_a_pod_connects_as_soon_as_it_is_ready_although_the_network_was_used_before(options) -> None:
+    cluster = Cluster(nodes=2, **options)
+    cluster.apply(builders.deployment("web", 1), builders.service("web"), builders.pod("first"))
+    assert cluster.run_for("20s").connect("first", "http://web")
+    cluster.apply(builders.pod("second"))
+    with pytest.raises(ValueError, match="no address yet"):
+        cluster.connect("second", "http://web")
+    cluster.run_until("Pod second Ready")
+    assert cluster.connect("second", "http://web")
+    assert cluster.can_connect("first", "second", 80)
