@@ -35,6 +35,7 @@ EXTERNAL_LATENCY_NS = MILLISECOND
 PHASES_WITH_ADDRESS = ("Pending", "Running")  # a Pod is still Pending while its sidecars serve a later init container
 API_SERVICE = "default/kubernetes"
 APISERVER_IP = "172.31.0.1"  # in the nodes' network, above the address of any node
+LAGGING_WATCH = "the API has one, but the network's watch has not delivered it. Run the cluster a little longer"
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,12 +274,12 @@ class Networking:
         key = source if "/" in source else f"default/{source}"
         namespace, _, name = key.partition("/")
         pod = self._pods.objects.get(key)
-        if pod is None or not value_at(pod, "status.podIP"):  # the watch lags, and the caller may have seen the Pod run already
-            pod = self._control_plane.apiserver.peek("pods", namespace, name)
         if pod is None:
             raise not_found("pods", name)
         if not value_at(pod, "status.podIP"):
-            raise ValueError(f"pod: {key!r}: it has no address yet; expected a running Pod")
+            stored = self._control_plane.apiserver.peek("pods", namespace, name)
+            advice = LAGGING_WATCH if value_at(stored, "status.podIP") else "expected a running Pod"
+            raise ValueError(f"pod: {key!r}: it has no address yet; {advice}")
         return pod
 
     def _listener(self, ip: str, port: int, protocol: str) -> Peer:

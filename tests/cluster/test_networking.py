@@ -237,13 +237,14 @@ def test_only_a_sidecar_answers_while_a_later_init_container_runs(cluster):
 
 
 @pytest.mark.parametrize("options", [{}, {"watch_latency": "700ms"}, {"control_planes": 3}])
-def test_a_pod_connects_as_soon_as_it_is_ready_although_the_network_was_used_before(options) -> None:
+def test_the_error_for_a_pod_that_has_just_become_ready_names_the_lagging_watch(options) -> None:
     cluster = Cluster(nodes=2, **options)
-    cluster.apply(builders.deployment("web", 1), builders.service("web"), builders.pod("first"))
+    cluster.apply(builders.deployment("web", 1), builders.service("web"), builders.pod("first"), builders.pod("large", cpu="1000"))
     assert cluster.run_for("20s").connect("first", "http://web")
+    with pytest.raises(ValueError, match="no address yet; expected a running Pod"):
+        cluster.connect("large", "http://web")
     cluster.apply(builders.pod("second"))
-    with pytest.raises(ValueError, match="no address yet"):
-        cluster.connect("second", "http://web")
     cluster.run_until("Pod second Ready")
-    assert cluster.connect("second", "http://web")
-    assert cluster.can_connect("first", "second", 80)
+    with pytest.raises(ValueError, match="no address yet; the API has one, but the network's watch"):
+        cluster.connect("second", "http://web")
+    assert cluster.run_for("1s").connect("second", "http://web")
