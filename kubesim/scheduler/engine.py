@@ -256,7 +256,8 @@ class SchedulingEngine(EngineState):
         checks = [plugin.checks for framework in self.frameworks.values() for plugin in framework.custom if plugin.checks]
         objects = [each for framework in self.frameworks.values() for each in framework.plugin_objects.values()]
         extenders = [each for framework in self.frameworks.values() for each in framework.extenders]
-        return list(dict.fromkeys(text for each in (*checks, *objects, *extenders) for text in each.all_warnings()))
+        user_code = [framework.user_code for framework in self.frameworks.values()]
+        return list(dict.fromkeys(text for each in (*checks, *objects, *extenders, *user_code) for text in each.all_warnings()))
 
     # ---- serving one replay after another; only with built-in plugins ---------------------------------------------------------
 

@@ -105,21 +105,31 @@ def test_endless_refusals_end_a_replay_with_a_policy():
         kubesim.replay([JOB] * 3, nodes(1), scheduler_plugins=[RefusesSecondPod], policy=lambda decision: next(answers))
 
 
-def test_endless_refusals_that_no_dry_run_sees_name_the_remedy():
-    class TwoPods(ScalarPlugin):
-        name = "TwoPods"
+class TwoPods(ScalarPlugin):
+    name = "TwoPods"
 
-        def reserve(self, pod, row):
-            return REFUSAL if len(self.table.pods[row]) > 2 else None
+    def reserve(self, pod, row):
+        return REFUSAL if len(self.table.pods[row]) > 2 else None
 
-    class WithUnreserve(TwoPods):
-        def unreserve(self, pod, row):
-            pass
 
-    with pytest.raises(Standstill, match="define that plugin's unreserve"):
-        kubesim.replay([JOB] * 4, nodes(1), queue="backfill", scheduler_plugins=[TwoPods])
-    results = kubesim.replay([JOB] * 4, nodes(1), queue="backfill", scheduler_plugins=[WithUnreserve])
-    assert results.jobs["started"] == [0, 0, 100, 100]
+class TwoPodsWithUnreserve(TwoPods):
+    def unreserve(self, pod, row):
+        pass
+
+
+@pytest.mark.parametrize("queue", ["fifo", "backfill", "srtf"])
+def test_refusals_that_no_dry_run_sees_give_a_warning_with_a_remedy(queue):
+    results = kubesim.replay([JOB] * 6, nodes(1), queue=queue, scheduler_plugins=[TwoPods])
+    assert sorted(results.jobs["started"]) == [0, 0, 100, 100, 200, 200]
+    assert [text.partition(",")[0] for text in results.warnings] == ["plugin TwoPods: define unreserve"]
+
+    results = kubesim.replay([JOB] * 6, nodes(1), queue=queue, scheduler_plugins=[TwoPodsWithUnreserve])
+    assert results.jobs["started"] == [0, 0, 100, 100, 200, 200]
+    assert not results.warnings
+
+
+def test_a_reserve_without_unreserve_that_refuses_nothing_gives_no_warning():
+    assert not kubesim.replay([JOB] * 2, nodes(1), queue="backfill", scheduler_plugins=[TwoPods]).warnings
 
 
 def test_an_unreserve_of_the_instance_follows_only_a_reserve():

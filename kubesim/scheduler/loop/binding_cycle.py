@@ -27,7 +27,7 @@ from kubesim.scheduler.state import WaitingPod
 from kubesim.types import Object
 
 OnBound = Callable[[QueuedPod, str], object]  # (Pod, node name)
-OnFailed = Callable[[QueuedPod, Failure], object]
+OnFailed = Callable[[QueuedPod, Failure, str], object]  # the string is the extension point
 ANY_OBJECT = ("", "")  # the (resource, key) under which a condition waits for a change of any object
 
 
@@ -221,9 +221,9 @@ class BindingCycles:
         # A ``Failure`` takes a message and the plugins that rejected the Pod. ``nominated=""`` clears the Pod's nominated node.
         if rejection.code == ERROR:
             prefix = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender's error has no such prefix
-            self._on_failed(queued, Failure(prefix + ", ".join(rejection.reasons), (), is_error=True, nominated=""))
+            self._on_failed(queued, Failure(prefix + ", ".join(rejection.reasons), (), is_error=True, nominated=""), point)
         else:
-            self._on_failed(queued, Failure(refusal_message(rejection), (plugin,), nominated=""))
+            self._on_failed(queued, Failure(refusal_message(rejection), (plugin,), nominated=""), point)
 
     def _stop_waiting(self, binding: Binding) -> None:
         if binding.timer:

@@ -388,17 +388,17 @@ class SchedulingLoop:
     def _on_bound(self, queued: QueuedPod, node_name: str) -> None:
         self.outcomes.bound(queued, node_name)
 
-    def _on_binding_failed(self, queued: QueuedPod, failure: Failure) -> None:
+    def _on_binding_failed(self, queued: QueuedPod, failure: Failure, point: str) -> None:
         """Requeue a Pod whose binding cycle failed. It no longer occupies its node, which may make other Pods schedulable."""
-        cause = f"{queued.info.key}: {failure.message}"
-        user_code = self.engine.frameworks[queued.info.facts.scheduler_name].user_code
-        if user_code.skipped_reserves.intersection(failure.plugins):
-            cause += "; define that plugin's unreserve, so that dry runs call its reserve and see the refusal"
-        self._requeues.count(cause)
+        self._requeues.count(f"{queued.info.key}: {failure.message}")
         if self._clock.is_read:
             self.retries.after_attempt([queued], failure.plugins)
         self.outcomes.reject(queued, failure, copies=0 if queued.info.facts.group else 1)
-        if self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, except_uid=queued.info.uid):
+        # Dry runs let through any number of Pods that such a Reserve refuses, and without a back-off these would wake each other for ever.
+        # No other Pod was tried while this one was assumed, so none has lost a node to it.
+        user_code = self.engine.frameworks[queued.info.facts.scheduler_name].user_code
+        wakes_others = point != "Reserve" or user_code.skipped_reserves.isdisjoint(failure.plugins)
+        if wakes_others and self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, except_uid=queued.info.uid):
             self.wakeup.set()
         self.batches.set_timer()
         if failure.is_error:

@@ -34,6 +34,7 @@ class UserCode:
         self.has_final_reserves = any(map(lacks_unreserve, reserves))
         self.has_refused = False
         self.skipped_reserves: set[str] = set()
+        self._refusing_final_reserves: set[str] = set()
         self.skips_scores = self.skips_post_filter = self.skips_reserves = False
 
     @property
@@ -48,8 +49,18 @@ class UserCode:
 
     def note_refusal(self, plugin: Plugin) -> None:
         """Note that a plugin's Reserve has refused a node."""
-        if plugin.checks and not lacks_unreserve(plugin):
+        if lacks_unreserve(plugin):
+            self._refusing_final_reserves.add(plugin.name)
+        elif plugin.checks:
             self.has_refused = True
+
+    def all_warnings(self) -> list[str]:
+        """Return a warning for each plugin whose refusals the dry runs could not see."""
+        return [
+            f"plugin {name}: define unreserve, even an empty one, so that dry runs call its reserve; "
+            "it has refused Pods that they had let through, so jobs may have started in a different order"
+            for name in sorted(self._refusing_final_reserves & self.skipped_reserves)
+        ]
 
     @contextmanager
     def skipping(self, *, scores: bool = False, post_filter: bool = False, reserves: bool = False) -> Iterator[None]:
