@@ -312,6 +312,8 @@ def test_the_other_methods_of_a_request_accept_lower_case_keys():
     def transport(url, body, timeout_ns):
         assert {"pod", "nodenames"} <= body.keys()
         assert (body | {"note": ""})["pod"] == body["Pod"]
+        assert list(reversed(body.keys())) == ["NodeNames", "Nodes", "Pod"]
+        body["pod"] = {}
         del body["pod"]
         assert list(dict(body)) == ["Nodes", "NodeNames"]
         return {"nodenames": body.setdefault("nodenames", [])[1:2]}

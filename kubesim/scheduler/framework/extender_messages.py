@@ -7,7 +7,7 @@ Upstream: k8s.io/kube-scheduler/extender/v1/types.go.
 """
 
 from collections import Counter
-from collections.abc import KeysView, Mapping
+from collections.abc import Iterator, KeysView, Mapping
 from typing import Any, NamedTuple
 
 MALFORMED = (AttributeError, LookupError, OverflowError, TypeError, ValueError)
@@ -19,6 +19,13 @@ def field(message: Mapping[str, Any] | None, name: str) -> Any:
         return None
     values = [value for key, value in message.items() if key.lower() == name.lower()]
     return values[-1] if values else None
+
+
+class _Keys(KeysView[str]):
+    """A view that can be reversed, like that of a dict."""
+
+    def __reversed__(self) -> Iterator[str]:
+        return reversed(list(self))
 
 
 class RequestBody(dict[str, Any]):
@@ -44,7 +51,7 @@ class RequestBody(dict[str, Any]):
 
     def keys(self) -> KeysView[str]:  # type: ignore[override]
         """Return a view whose ``in`` accepts any case."""
-        return KeysView(self)
+        return _Keys(self)
 
     def get(self, key: str, default: Any = None) -> Any:
         return self[key] if key in self else default  # noqa: SIM401
@@ -55,10 +62,12 @@ class RequestBody(dict[str, Any]):
 
     def pop(self, key: str, *default: Any) -> Any:
         """Remove a key in any case, and return its value."""
-        is_other_case = key in self and not super().__contains__(key)
-        if is_other_case:
-            key = next(name for name in self if name.lower() == key.lower())
-        return super().pop(key, *default)
+        if key not in self:
+            return super().pop(key, *default)
+        value = self[key]
+        for name in [name for name in self if name.lower() == key.lower()]:
+            super().__delitem__(name)
+        return value
 
     def copy(self) -> "RequestBody":
         return RequestBody(self)
