@@ -106,6 +106,13 @@ def command(tmp_path, monkeypatch):
     return lambda *arguments: main(["compare", "jobs.csv", "--nodes=2", "--limit=9", "--seeds=1", "--workers=1", *arguments])
 
 
+def test_the_terminal_names_the_version_and_no_other_figure_of_the_report(command, capsys):
+    assert command("--vary=load=1,2") == 0
+    text = capsys.readouterr().out
+    assert "Kubernetes 1.36." in text
+    assert "variants 2." not in text
+
+
 @pytest.mark.slow
 def test_the_command_varies_options_of_replay(command, capsys):
     assert command("--vary=load=1,2", "--vary=faults=none,faults.yaml", "--json") == 0
