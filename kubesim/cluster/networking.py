@@ -291,7 +291,8 @@ class Networking:
         for service in self._objects.services_at(ip):
             description = f"{ip} is the address of Service {key_of(service)}"
             if node and any((each.protocol, each.port) == (protocol, port) for each in ports_of(service)):
-                return f"{description}, for which kube-proxy on {node} has no rule yet"
+                lack = "has no rule yet" if node in self.proxies.nodes else "has no rule"
+                return f"{description}, for which kube-proxy on {node} {lack}"
             if service["spec"].get("clusterIP") == ip:
                 return f"{description}, which has no port {port}"
         return f"no Pod, Service or node has the address {ip}"

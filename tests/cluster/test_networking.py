@@ -279,6 +279,11 @@ def test_the_hops_name_a_service_or_node_that_kube_proxy_has_not_seen(cluster):
     assert cluster.connect(None, node_port_of(cluster, "node-4")).hops[0] == "kube-proxy on node-4 has no rules"
 
 
+def test_the_hops_promise_no_rule_on_a_deleted_node(cluster):
+    cluster.delete("Node", cluster.get("Pod", "client")["spec"]["nodeName"])
+    assert cluster.connect("client", "http://web").hops[-1].endswith("has no rule")
+
+
 @pytest.mark.parametrize(
     ("rule", "warning_count"),
     [
@@ -299,3 +304,10 @@ def test_lookups_without_an_egress_rule_for_dns_succeed_with_one_warning(cluster
     for each in (cluster.fork(), cluster, cluster):
         assert each.connect("client", "http://web")
         assert sum("no rule for DNS" in warning for warning in each.warnings) == warning_count
+
+
+def test_lookups_stay_with_one_members_store_during_a_rollout():
+    """Each change of the store would rebuild the indexes over it."""
+    cluster = Cluster(nodes=1, control_planes=3, seed=1)  # with this seed, the leader is not the first member
+    cluster.apply(builders.deployment("web", 3))
+    assert len({id(cluster.run_for("1ms").parts._newest_store()) for _ in range(100)}) == 1
