@@ -3,6 +3,9 @@
 Tools that clean up manifests often strip such fields, for example a Pod's status or a Job's selector.
 """
 
+from contextlib import suppress
+
+from kubesim.api import selectors
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.documents import value_at
 from kubesim.api.meta import key_of, labels_of, name_of, uid_of, with_field, with_labels
@@ -29,6 +32,7 @@ def restore_stripped_fields(snapshot: Snapshot) -> None:
             snapshot.put("pods", {**pod, "status": {"phase": phase, "qosClass": qos_class(pod["spec"]), **pod["status"]}})
     for resource in ("deployments.apps", "replicasets.apps"):  # both, since their templates must stay equal
         _restore_template_labels(snapshot, resource)
+        _warn_of_unselected_templates(snapshot, resource)
     _restore_job_selectors(snapshot)
     for job in snapshot.all(JOBS):
         snapshot.put(JOBS, _with_prefixed_labels(job))
@@ -49,6 +53,18 @@ def _restore_template_labels(snapshot: Snapshot, resource: str) -> None:
         if required.keys() - present.keys():
             template = with_labels({"metadata": {}, **workload["spec"]["template"]}, required | present)
             snapshot.put(resource, with_field(workload, ("spec", "template"), template))
+
+
+def _warn_of_unselected_templates(snapshot: Snapshot, resource: str) -> None:
+    """Name the workloads whose selector does not match their template. An expression does not say which labels were stripped."""
+    names = []
+    for workload in snapshot.all(resource):
+        with suppress(ValueError):  # an invalid selector is no reason to refuse the whole dump
+            selector = selectors.from_object(value_at(workload, "spec.selector") or {})
+            if not selector.matches(value_at(workload, "spec.template.metadata.labels") or {}):
+                names.append(f"{workload['kind']} {key_of(workload)}")
+    text = "keep the template's labels in the dump; without those that the selector needs, the cluster may not converge"
+    snapshot.warn(text, names, general=True)
 
 
 def _restore_job_selectors(snapshot: Snapshot) -> None:

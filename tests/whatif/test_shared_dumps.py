@@ -171,3 +171,13 @@ def test_stripped_labels_in_both_templates_start_no_rollout():
     objects = [without(each, path) for kind in ("Deployment", "ReplicaSet") for each in cluster.list(kind)]
     loaded = Cluster.from_snapshot([*cluster.list("Node"), *objects, *cluster.list("Pod")], hold=False)
     assert len(loaded.run_for("30s").list("ReplicaSet")) == 1
+
+
+@pytest.mark.parametrize("is_stripped", [False, True])
+def test_a_template_without_the_labels_of_a_selectors_expression_is_named(is_stripped):
+    deployment = builders.deployment("web", 0)
+    deployment["spec"]["selector"] = {"matchExpressions": [{"key": "app", "operator": "Exists"}]}
+    if is_stripped:
+        deployment = without(deployment, ("spec", "template", "metadata", "labels"))
+    cluster = Cluster.from_snapshot([*Cluster(nodes=1).list("Node"), deployment])
+    assert any("may not converge: Deployment default/web" in str(each) for each in cluster.warnings) == is_stripped
