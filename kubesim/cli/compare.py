@@ -127,8 +127,8 @@ def compare(
     else:
         tables = [section for section in document.sections if section.columns][:1]
         print_report(document.answer, [*tables, *comparison.input_sections()])
-        if versions := dict(document.figures).get("Kubernetes"):
-            print_text(f"Kubernetes {versions}.")
+        if version := dict(document.figures).get("Kubernetes"):
+            print_text(f"Kubernetes {version}.")
         if tables[0].heading == "Overview":
             print_text("--report and --json have all metrics, with their intervals.")
     return int(any(comparison.runs["error"]))
