@@ -88,14 +88,14 @@ class Run:
 
     def _perform(self, step):
         """A paused apiserver still executes a request that was retried elsewhere, which may undo the later patches."""
-        if step.operation != "patch" or not self.cluster.config.is_spread:
-            perform_step(self.cluster, step)
-            return
-        link = self.cluster.apiserver.link
-        retried_count = link.retried_count
+        retried_count = self._retried_count()
         perform_step(self.cluster, step)
-        if self.patches_since_a_retry or link.retried_count > retried_count:
+        if step.operation == "patch" and (self.patches_since_a_retry or self._retried_count() > retried_count):
             self.patches_since_a_retry.append(step)
+
+    def _retried_count(self):
+        """A loaded cluster runs in one process, and retries nothing."""
+        return self.cluster.apiserver.link.retried_count if self.cluster.config.is_spread else 0
 
     def _pause(self, duration):
         cluster = self.cluster
