@@ -212,3 +212,49 @@ def test_a_score_with_its_own_state_chooses_the_node_of_a_backfilled_pod(preferr
     backfilled = JOB | {"name": "late", "arrival": 2, "duration": 500}
     results = kubesim.replay([*running, blocked, backfilled], nodes(3), queue="backfill", scheduler_plugins=[Prefers])
     assert [(pod["bound"], pod["node"]) for pod in results.pods if pod["job"] == "late"] == [(2, preferred)]
+
+
+class ReadsItsScore(PrefersLast):
+    def __init__(self, arguments, handle):
+        super().__init__(arguments, handle)
+        self.reserve_counts = {}
+
+    def pre_score(self, pod, feasible_rows):
+        self.reserve_counts[pod.uid] = 0
+        return pod.obj
+
+    def reserve(self, pod, row):
+        self.reserve_counts[pod.uid] += 1
+
+    def unreserve(self, pod, row):
+        pass
+
+
+class ReadsItsPreFilter(ReadsItsScore):
+    def pre_filter(self, pod):
+        self.reserve_counts[pod.uid] = 0
+        return super().pre_filter(pod)
+
+    def filter_node(self, pod, node):
+        return None
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+@pytest.mark.parametrize("queue", ["fifo", "backfill", "srtf"])
+def test_a_reserve_that_misses_the_data_of_its_score_raises_with_a_remedy(queue, mode):
+    jobs = draw_jobs(random.Random(1), [1, 2, 8, 8, CORES], "independent")
+    with pytest.raises(KeyError, match="plugin PrefersLast: .* prepare that data in pre_filter"):
+        kubesim.replay(jobs, nodes(3), queue=queue, mode=mode, scheduler_plugins=[ReadsItsScore])
+
+    results = kubesim.replay(jobs, nodes(3), queue=queue, mode=mode, scheduler_plugins=[ReadsItsPreFilter])
+    assert None not in results.jobs["started"]
+    assert not results.warnings
+
+
+def test_an_error_of_reserve_outside_a_dry_run_has_no_such_remedy():
+    class Broken(PrefersLast):
+        def reserve(self, pod, row):
+            raise KeyError("a mistake")
+
+    with pytest.raises(KeyError, match=r"^'a mistake'$"):
+        kubesim.replay([JOB], nodes(2), queue="fifo", scheduler_plugins=[Broken])

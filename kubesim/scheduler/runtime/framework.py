@@ -308,7 +308,11 @@ class Framework:
             if self.user_code.skips_reserves and lacks_unreserve(plugin):
                 self.user_code.skipped_reserves.add(plugin.name)
                 continue
-            rejection = plugin.reserve(pod, row)
+            try:
+                rejection = plugin.reserve(pod, row)
+            except Exception as error:
+                self.user_code.explain_error(plugin, error)
+                raise
             if rejection is not None:
                 self.user_code.note_refusal(plugin)
                 self.run_unreserve(pod, row)

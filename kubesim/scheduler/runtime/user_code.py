@@ -54,6 +54,14 @@ class UserCode:
         elif plugin.checks:
             self.has_refused = True
 
+    def explain_error(self, plugin: Plugin, error: Exception) -> None:
+        """Add a remedy to an exception of a plugin's Reserve, if a dry run has left out a score that may store data for it."""
+        if self.skips_scores and self._scores and plugin.checks:
+            error.add_note(
+                f"plugin {plugin.name}: if reserve reads data that pre_score or score stores, prepare that data in pre_filter; "
+                "this call was part of a dry run, which may call no score"
+            )
+
     def all_warnings(self) -> list[str]:
         """Return a warning for each plugin whose refusals the dry runs could not see."""
         return [
