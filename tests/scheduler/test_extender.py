@@ -321,6 +321,17 @@ def test_the_other_methods_of_a_request_accept_lower_case_keys():
     assert engine_with(transport, nodeCacheCapable=True).schedule(pod("p", "1")).node_name == "n2"
 
 
+@pytest.mark.parametrize("key", ["nodenames", "nodeNames"])
+def test_a_function_may_turn_its_request_into_the_response(key):
+    def transport(url, body, timeout_ns):
+        body[key] = body["nodenames"][1:2]
+        for other in [name for name in body if name != key]:
+            del body[other]
+        return body
+
+    assert engine_with(transport, nodeCacheCapable=True).schedule(pod("p", "1")).node_name == "n2"
+
+
 @pytest.mark.parametrize("contradiction", [{"failedNodes": {"n2": "busy"}}, {"nodenames": ["n1"]}])
 def test_a_node_that_is_both_passed_and_rejected_passes_with_a_warning(contradiction):
     engine = engine_with(answering([], filter={"nodes": {"items": [node("n2")]}, **contradiction}))

@@ -43,6 +43,12 @@ class RequestBody(dict[str, Any]):
     def __contains__(self, key: object) -> bool:
         return super().__contains__(key) or field(self, str(key)) is not None
 
+    def __setitem__(self, key: str, value: Any) -> None:
+        """Set a key. A lower-case key replaces upstream's, which would otherwise keep the old value."""
+        for name in [name for name in self if name != key and name.lower() == key]:
+            super().__delitem__(name)
+        super().__setitem__(key, value)
+
     def __delitem__(self, key: str) -> None:
         self.pop(key)
 
@@ -62,12 +68,10 @@ class RequestBody(dict[str, Any]):
 
     def pop(self, key: str, *default: Any) -> Any:
         """Remove a key in any case, and return its value."""
-        if key not in self:
-            return super().pop(key, *default)
-        value = self[key]
-        for name in [name for name in self if name.lower() == key.lower()]:
-            super().__delitem__(name)
-        return value
+        is_other_case = key in self and not super().__contains__(key)
+        if is_other_case:
+            key = next(name for name in self if name.lower() == key.lower())
+        return super().pop(key, *default)
 
     def copy(self) -> "RequestBody":
         return RequestBody(self)
