@@ -1,6 +1,7 @@
 """Rare cases of a batch queue's dry runs with users' plugins. tests/property/test_own_algorithms.py draws the common ones."""
 
 import random
+from dataclasses import dataclass
 
 import pytest
 
@@ -258,3 +259,17 @@ def test_an_error_of_reserve_outside_a_dry_run_has_no_such_remedy():
 
     with pytest.raises(KeyError, match=r"^'a mistake'$"):
         kubesim.replay([JOB], nodes(2), queue="fifo", scheduler_plugins=[Broken])
+
+
+@pytest.mark.parametrize("queue", ["fifo", "backfill"])
+def test_a_frozen_exception_of_reserve_passes_through_a_dry_run(queue):
+    @dataclass(frozen=True)
+    class OverBudgetError(Exception):
+        pod: str
+
+    class Budget(RefusesSecondPod):
+        def reserve(self, pod, row):
+            raise OverBudgetError(pod.uid)
+
+    with pytest.raises(OverBudgetError):
+        kubesim.replay([JOB], nodes(2), queue=queue, scheduler_plugins=[Budget])

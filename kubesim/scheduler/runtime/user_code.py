@@ -4,8 +4,8 @@ A filter or score is *stateful* if it may answer each call differently: it has `
 extender's. Any other must be a pure function, since its results are cached. A Reserve is *final* if its plugin has no Unreserve.
 """
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.framework.extender import ExtenderClient
@@ -56,7 +56,9 @@ class UserCode:
 
     def explain_error(self, plugin: Plugin, error: Exception) -> None:
         """Add a remedy to an exception of a plugin's Reserve, if a dry run has left out a score that may store data for it."""
-        if self.skips_scores and self._scores and plugin.checks:
+        if not (self.skips_scores and self._scores and plugin.checks):
+            return
+        with suppress(AttributeError):  # an exception that is a frozen dataclass takes no note
             error.add_note(
                 f"plugin {plugin.name}: if reserve reads data that pre_score or score stores, prepare that data in pre_filter; "
                 "this call was part of a dry run, which may call no score"
@@ -70,16 +72,17 @@ class UserCode:
             for name in sorted(self._refusing_final_reserves & self.skipped_reserves)
         ]
 
-    @contextmanager
-    def skipping(self, *, scores: bool = False, post_filter: bool = False, reserves: bool = False) -> Iterator[None]:
-        """Leave out these calls within a block. Such blocks do not nest."""
+    def skipping(self, *, scores: bool = False, post_filter: bool = False, reserves: bool = False) -> ExitStack:
+        """Leave out these calls within a ``with`` block. Such blocks do not nest."""
+        self._set_skips(scores, post_filter, reserves)
+        block = ExitStack()  # ``contextmanager`` sets an attribute of a passing exception, which fails for a frozen dataclass
+        block.callback(self._set_skips, scores=False, post_filter=False, reserves=False)
+        return block
+
+    def _set_skips(self, scores: bool, post_filter: bool, reserves: bool) -> None:
         self.skips_scores = scores
         self.skips_post_filter = post_filter
         self.skips_reserves = reserves
-        try:
-            yield
-        finally:
-            self.skips_scores = self.skips_post_filter = self.skips_reserves = False
 
 
 def is_score_stateful(plugin: Plugin) -> bool:
