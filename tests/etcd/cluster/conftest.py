@@ -14,11 +14,11 @@ from tests.etcd.schedules.lease_rules import LeaseChecks
 class World:
     """A kernel, a cluster that is checked at every step, and a client."""
 
-    def __init__(self, member_count: int, seed: int = 1, **settings: Any) -> None:
+    def __init__(self, member_count: int, seed: int = 1, in_turns: bool = False, **settings: Any) -> None:
         self.kernel = Kernel(seed)
         self.checks = LeaseChecks()
         self.cluster = EtcdCluster(
-            self.kernel, Network(self.kernel), member_count, settings=MemberSettings(**settings), observer=self.checks
+            self.kernel, Network(self.kernel), member_count, settings=MemberSettings(**settings), observer=self.checks, in_turns=in_turns
         )
         self.client = self.cluster.client("app")
         self.run(2.5)

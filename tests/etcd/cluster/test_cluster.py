@@ -7,7 +7,8 @@ from kubesim.api.errors import ApiError
 from kubesim.etcd.client import run
 from kubesim.etcd.errors import LeaseNotFound, TooManyOperations, status_of
 from kubesim.etcd.kv import PutRequest, RangeRequest
-from kubesim.etcd.requests import READS, execute
+from kubesim.etcd.log_data import Proposal
+from kubesim.etcd.requests import READS, Revoke, execute
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import Compare, TxnRequest
 from kubesim.etcd.unavailable import (
@@ -234,6 +235,22 @@ def test_a_leader_that_was_stopped_asks_before_it_revokes(world) -> None:
     w.cluster.resume(old)
     w.run(1)
     assert w.ask("get", b"a") is not None
+
+
+@pytest.mark.parametrize("is_expiry", [True, False], ids=["expiry", "a client's revocation"])
+def test_a_deposed_leader_forwards_its_batch_without_its_expiries(world, is_expiry) -> None:
+    w = world(3, in_turns=True)
+    lease = w.ask("grant", 60)
+    w.ask("put", b"a", 1, lease)
+    old = w.cluster.leader
+    old.pause()
+    w.run(4)
+    assert w.cluster.leader is not old
+    number = None if is_expiry else (old.member_id, old.epoch, 1_000)
+    old.propose(Proposal(number, Revoke(lease)), size_bytes=0)
+    old.resume()  # it reads the new leader's messages before it handles the batch
+    w.run(1)
+    assert (w.ask("get", b"a") is not None) == is_expiry
 
 
 # -- members

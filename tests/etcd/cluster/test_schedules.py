@@ -40,6 +40,16 @@ def test_a_member_alone_reads_what_it_had_answered_before_a_power_cut() -> None:
     assert run_schedule(Schedule(9233, 1, ClusterSettings(message_bytes_max=200), steps))
 
 
+def test_a_leader_that_is_confirmed_from_before_its_pause_ends_no_lease() -> None:
+    """It finds a lease expired, and learns of the new leader while the revocation waits in its batch."""
+    paces = (5, 4, 2, 3, 3, 0, 0, 2, 0, 0, 3, 0, 1, 5, 5, 5, 5)
+    kinds = ["crash_all", *["get_everywhere"] * 6, "promote", "put_leased", "put_leased", "grant", "put_leased", "put_leased", "get"]
+    kinds += ["pause", "keep_alive", "keep_alive"]
+    slow_disks = (Step("slow_disk", target=0, key=3), Step("slow_disk", target=2, key=3))
+    steps = tuple(Step(kind, pace=pace) for kind, pace in zip(kinds, paces, strict=True))
+    assert run_schedule(Schedule(2569854399, 3, ClusterSettings(jitter_ns=40_000_000, in_turns=True), slow_disks + steps))
+
+
 # -- the tester is tested
 
 QUICK = {  # bug -> the seed of the first drawn schedule that finds it: one less than what ``python -m tools.soak --bugs`` counts
