@@ -195,11 +195,8 @@ class Mistakes(RuleBasedStateMachine):
 @pytest.mark.parametrize("plugins", [(), (Fragile,)], ids=["built-in", "custom"])
 def test_a_call_that_raises_changes_nothing(plugins):
     drawn.clear()
-    run_state_machine_as_test(
-        lambda: Mistakes(plugins), settings=settings(max_examples=settings().max_examples // 8, stateful_step_count=30)
-    )
-    if settings().derandomize:  # with a new seed, so few examples may miss a kind of mistake by chance
-        assert set(drawn) == {"no object", "node", "pod", "late", "twice", *(POINTS if plugins else ())}
+    run_state_machine_as_test(lambda: Mistakes(plugins), settings=settings(stateful_step_count=30))
+    assert set(drawn) == {"no object", "node", "pod", "late", "twice", *(POINTS if plugins else ())}
 
 
 def test_check_names_a_malformed_pod_that_was_rejected_before_a_plugin_read_it():
