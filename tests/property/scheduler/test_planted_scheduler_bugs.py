@@ -30,7 +30,7 @@ COMPONENT_BUGS = {
     "a deleted Pod stays nominated": (SchedulingLoop.on_pending_pod_removed, "engine.nominator.remove(info.uid)", "pass"),
     "a deleted preemptor wakes no Pod": (SchedulingLoop.on_pending_pod_removed, "self._wake_after_nomination(info)", "pass"),
     "a Pod deleted in its binding wakes none": (SchedulingLoop.on_pending_pod_removed, "if assumed is not None:", "if False:"),
-    "a failed binding wakes no Pod": (SchedulingLoop._on_binding_failed, "if self.queue.event(", "if False and self.queue.event("),
+    "a failed binding wakes no Pod": (SchedulingLoop._on_binding_failed, "if wakes_others and", "if False and"),
     "a failed binding sets no timer": (SchedulingLoop._on_binding_failed, "self.batches.set_timer()", "pass"),
     "a cleared nomination stays": (SchedulingLoop.on_nomination_changed, "self.engine.nominator.remove(new.uid)", "pass"),
     "a cleared nomination wakes no Pod": (SchedulingLoop.on_nomination_changed, "self._wake_after_nomination(old)", "pass"),
