@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 import weakref
 from contextlib import suppress
@@ -124,6 +125,34 @@ def test_asyncio_gets_the_exit_status_of_each_subprocess():
         cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}})
         cluster.run_until(lambda _: bool(statuses))
     assert statuses == [*range(10)]
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="on Linux, later versions of asyncio watch a subprocess without a thread")
+def test_the_thread_that_watches_a_killed_subprocess_for_asyncio_ends_with_the_operator(monkeypatch):
+    def late_waitpid(pid, options):
+        if "waitpid" not in threading.current_thread().name:
+            return waitpid(pid, options)
+        watchers.append(threading.current_thread())
+        try:
+            return waitpid(pid, options)
+        finally:
+            sleep(0.2)  # as on a busy machine
+
+    def register():
+        @kopf.on.create("secrets")
+        async def run(**_):
+            child = await asyncio.create_subprocess_exec("sleep", "600")
+            await child.wait()
+
+    kopf = pytest.importorskip("kopf")
+    waitpid, sleep, watchers = os.waitpid, time.sleep, []
+    monkeypatch.setattr(os, "waitpid", late_waitpid)
+    monkeypatch.setattr("kubesim.hosting.threads.process_loop.SUBPROCESS_SECONDS", 0.1)
+    with Cluster(nodes=0) as cluster:
+        cluster.add_operator(register, timeout="5m")
+        cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}})
+        cluster.run_for("1s")
+    assert [each.is_alive() for each in watchers] == [False]
 
 
 @pytest.mark.skipif(not procfs.IS_AVAILABLE, reason="needs /proc")

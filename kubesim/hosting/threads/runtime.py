@@ -30,7 +30,7 @@ from kubesim.hosting.threads.current import ProcessError, current, open_runtimes
 from kubesim.hosting.threads.debuggers import BreakpointTimer
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.hosting.threads.patches import for_round, locks, patched
-from kubesim.hosting.threads.thread import FOR_HOLDER, FOR_SIGNAL, ProcessThread, interrupt, runs_socketserver
+from kubesim.hosting.threads.thread import FOR_HOLDER, FOR_SIGNAL, ProcessThread, interrupt, runs_socketserver, watches_subprocess
 from kubesim.kernel.loop import Kernel
 
 # A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
@@ -431,10 +431,10 @@ class Runtime:
                 while self.threads:
                     self.unwind(self.threads[-1])
             self._release_resources()
-            # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
-            server_threads = [each for each in self.unmanaged_threads if runs_socketserver(each)]
-            for server_thread in server_threads:
-                server_thread.join(EXIT_SECONDS)
+            # These threads end by themselves now, because their sockets are closed and their subprocesses are killed.
+            ending_threads = [each for each in self.unmanaged_threads if runs_socketserver(each) or watches_subprocess(each)]
+            for ending_thread in ending_threads:
+                ending_thread.join(EXIT_SECONDS)
 
     def _release_resources(self) -> None:
         with self.cleanups:

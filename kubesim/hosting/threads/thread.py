@@ -221,6 +221,11 @@ def runs_socketserver(thread: threading.Thread) -> bool:
     return getattr(getattr(thread, "_target", None), "__name__", "") == "serve_forever"
 
 
+def watches_subprocess(thread: threading.Thread) -> bool:
+    """Whether asyncio has started a thread in order to learn when a subprocess exits."""
+    return thread.name.startswith(("waitpid-", "asyncio-waitpid-"))  # the name depends on Python's version
+
+
 def interrupt(thread: threading.Thread) -> None:
     """Raise ``Killed`` in a thread as soon as it executes Python code."""
     raise_in = ctypes.pythonapi.PyThreadState_SetAsyncExc
