@@ -11,12 +11,15 @@ from kubesim.types import Object
 Identity = tuple[str, str, str]  # an object's resource, key and uid
 
 
-def if_gone(resource: str, key: str, uid: str | None, then: Callable[[], Sequence[Action]]) -> RequestBatch:
-    """Go on with ``then()`` if the object does not exist, or has another uid than the given one. Otherwise retry with back-off."""
+def if_gone(
+    resource: str, key: str, uid: str | None, then: Callable[[], Sequence[Action]], or_if: Callable[[Object], bool] = lambda live: False
+) -> RequestBatch:
+    """Go on with ``then()`` if the object does not exist, has another uid, or meets ``or_if``. Otherwise retry with back-off."""
     namespace, _, name = key.rpartition("/")
 
     def on_found(live: Object) -> Sequence[Action]:
-        return then() if uid and uid != live["metadata"]["uid"] else [Requeue()]
+        is_replaced = bool(uid) and uid != live["metadata"]["uid"]
+        return then() if is_replaced or or_if(live) else [Requeue()]
 
     def on_failure(error: ApiError) -> Sequence[Action]:
         return then() if error.reason == "NotFound" else ()

@@ -4,7 +4,7 @@
 - An object that still has a live owner only loses its references to the other owners.
 - The dependents of an owner in foreground deletion are deleted before it, in the foreground if they have dependents too.
 
-The informer cache may be stale, so an owner's absence is confirmed with an uncached GET.
+The informer cache may be stale, so an owner's absence or foreground deletion is confirmed with an uncached GET.
 
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
@@ -18,7 +18,7 @@ from kubesim.api.release import Release
 from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.client.informer import triggered_by
 from kubesim.client.owners import release_request
-from kubesim.controllers.confirm import ConfirmedAbsences, Identity
+from kubesim.controllers.confirm import ConfirmedAbsences, Identity, if_gone
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.owner_graph import (
     FOREGROUND,
@@ -80,6 +80,7 @@ class GarbageCollector(ControllerBase):
         live: list[Object] = []
         waiting: list[Object] = []
         dangling: list[Object] = []
+        waiting_owners: list[Identity] = []
         unknown: list[Identity] = []
         for reference in owner_references_of(obj):
             location = graph.owner_of(reference, namespace)
@@ -89,6 +90,7 @@ class GarbageCollector(ControllerBase):
             if owner is not None and owner["metadata"]["uid"] == reference["uid"]:
                 if is_waiting_for_dependents(owner):
                     waiting.append(reference)
+                    waiting_owners.append((*location, reference["uid"]))
                 else:
                     live.append(reference)
             elif reference["uid"] in self._presumed_owner_uids:
@@ -100,7 +102,14 @@ class GarbageCollector(ControllerBase):
         if unknown:
             return self._absent_owners.ask(key, unknown)
         requests = _collection_requests(resource, obj, live, waiting, dangling, graph, view)
+        for waiting_owner in waiting_owners:
+            requests = [_if_still_waiting(waiting_owner, requests)]
         return self._absent_owners.finish(key, Result(requests))
+
+
+def _if_still_waiting(owner: Identity, actions: Sequence[Action]) -> RequestBatch:
+    """Take the actions unless a second delete has changed the owner's policy, for example in order to orphan its dependents."""
+    return if_gone(*owner, then=lambda: actions, or_if=is_waiting_for_dependents)
 
 
 def _collection_requests(

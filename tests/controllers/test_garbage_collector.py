@@ -11,6 +11,7 @@ from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.testing import builders
 from kubesim.types import Object
+from tests.property.controllers.lifecycle import expose_to_api_faults
 
 
 def make_world(**options: Any) -> World:
@@ -233,3 +234,28 @@ def test_a_dependent_of_an_absent_custom_resource_is_collected_once_its_kind_is_
         assert cluster.run_for("1s").get("ConfigMap", "child")
         cluster.apply(definition | {"spec": spec})
         assert "child" not in [each["metadata"]["name"] for each in cluster.run_for("2m").list("ConfigMap")]
+
+
+def delete_unseen_by_the_collector(policies, dependent_count):
+    """Delete an owner with each policy, a second apart, before the first event arrives. Return the dependents that are left."""
+    with Cluster(nodes=0) as cluster:
+        expose_to_api_faults(cluster)
+        cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "owner"}})
+        owner = cluster.get("Secret", "owner")
+        cluster.apply([config_map(f"child-{index}", owner, block=True) for index in range(dependent_count)])
+        cluster.run_for("5s").inject("delay-event", resource="secrets", delay="10s", duration="5s")
+        for policy in policies:
+            cluster.run_for("1s").delete("Secret", "owner", propagationPolicy=policy)
+        assert not cluster.run_for("2m").list("Secret")
+        return [each for each in cluster.list("ConfigMap") if each["metadata"]["name"].startswith("child-")]
+
+
+@pytest.mark.parametrize("count", [1, 1000])
+def test_a_foreground_deletion_that_became_an_orphan_one_before_the_collector_saw_it_deletes_no_dependent(count):
+    left = delete_unseen_by_the_collector(["Foreground", "Orphan"], count)
+    assert [each["metadata"].get("ownerReferences", []) for each in left] == [[]] * count
+
+
+@pytest.mark.parametrize("last_policy", ["Foreground", "Background"])
+def test_a_foreground_deletion_that_the_collector_sees_late_deletes_the_dependents(last_policy):
+    assert delete_unseen_by_the_collector(["Foreground", last_policy], 3) == []
