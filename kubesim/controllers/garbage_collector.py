@@ -4,7 +4,7 @@
 - An object that still has a live owner only loses its references to the other owners.
 - The dependents of an owner in foreground deletion are deleted before it, in the foreground if they have dependents too.
 
-The informer cache may be stale, so an owner's absence or foreground deletion is confirmed with an uncached GET.
+The informer cache may be stale, so an uncached GET confirms that an owner is absent, or has not begun to orphan its dependents.
 
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
@@ -103,13 +103,14 @@ class GarbageCollector(ControllerBase):
             return self._absent_owners.ask(key, unknown)
         requests = _collection_requests(resource, obj, live, waiting, dangling, graph, view)
         for waiting_owner in waiting_owners:
-            requests = [_if_still_waiting(waiting_owner, requests)]
+            requests = [_unless_orphaning(waiting_owner, requests)]
         return self._absent_owners.finish(key, Result(requests))
 
 
-def _if_still_waiting(owner: Identity, actions: Sequence[Action]) -> RequestBatch:
-    """Take the actions unless a second delete has changed the owner's policy, for example in order to orphan its dependents."""
-    return if_gone(*owner, then=lambda: actions, or_if=is_waiting_for_dependents)
+def _unless_orphaning(owner: Identity, actions: Sequence[Action]) -> RequestBatch:
+    """Take the actions unless a second delete has changed the owner's policy from Foreground to Orphan."""
+    # The owner may rightly have lost its foregroundDeletion finalizer by now, if no dependent blocks it.
+    return if_gone(*owner, then=lambda: actions, or_if=lambda live: not has_finalizer(live, ORPHAN))
 
 
 def _collection_requests(

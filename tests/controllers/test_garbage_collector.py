@@ -259,3 +259,13 @@ def test_a_foreground_deletion_that_became_an_orphan_one_before_the_collector_sa
 @pytest.mark.parametrize("last_policy", ["Foreground", "Background"])
 def test_a_foreground_deletion_that_the_collector_sees_late_deletes_the_dependents(last_policy):
     assert delete_unseen_by_the_collector(["Foreground", last_policy], 3) == []
+
+
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_a_foreground_deletion_deletes_dependents_that_do_not_block_it_while_a_finalizer_holds_the_owner(control_planes):
+    with Cluster(nodes=0, control_planes=control_planes) as cluster:
+        cluster.apply(config_map("owner", finalizers=["example.com/hold"]))
+        cluster.apply(config_map("child", cluster.get("ConfigMap", "owner")))
+        cluster.run_for("1s").delete("ConfigMap", "owner", propagationPolicy="Foreground")
+        names = {each["metadata"]["name"] for each in cluster.run_for("1s").list("ConfigMap")}
+    assert names & {"owner", "child"} == {"owner"}
