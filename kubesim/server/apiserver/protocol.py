@@ -107,8 +107,9 @@ class Protocol(HttpToolsProtocol):
         if self.cycle is not None:
             self.cycle.transport = self.coalescing_transport  # type: ignore[assignment]
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Parse input, rewriting an unknown method and dropping an HTTP/2 upgrade offer."""
+        data = bytes(data)  # copies only a memoryview, which cannot be searched
         if self.cycle is None or self.cycle.response_complete:
             match = _REQUEST_LINE.match(data)
             if match is not None and match[1] not in STANDARD_METHODS:
