@@ -131,14 +131,32 @@ def test_a_job_counts_a_pod_that_it_has_adopted_again():
     assert len(cluster.run_until_converged().list("Pod")) == cluster.get("Job", "work")["status"]["succeeded"] == 1
 
 
-def test_a_surplus_pod_whose_deletion_was_lost_may_fail_without_a_back_off():
-    cluster = ClusterMachine().cluster
+def checked_cluster_with_a_failing_job(**options):
+    machine = ClusterMachine()
+    machine.cluster_options = options
+    cluster = machine.cluster
     expose_to_api_faults(cluster)
+    cluster.apply(builders.deployment("first", 0))  # the check of a back-off skips Pods from before the controllers' first write
     cluster.run_for("5s").apply(job("work", {"kubesim.dev/run-for": "1m", "kubesim.dev/exit-code": "1"}))
+    return cluster
+
+
+def test_a_surplus_pod_whose_deletion_was_lost_may_fail_without_a_back_off():
+    cluster = checked_cluster_with_a_failing_job()
     cluster.inject("lost-request", resource="pods", verbs=["delete"], duration="40s")
     for parallelism in (0, 1):
         cluster.run_for("10s").patch("Job", "work", {"spec": {"parallelism": parallelism}})
     assert sorted(pod["status"]["phase"] for pod in cluster.run_for("48s").list("Pod")) == ["Failed", "Running"]
+
+
+def test_a_surplus_pod_may_fail_without_a_back_off_just_before_its_deletion_is_lost():
+    cluster = checked_cluster_with_a_failing_job(watch_latency="300ms")
+    cluster.run_until(lambda _: any(pod["status"]["phase"] == "Running" for pod in cluster.list("Pod")))
+    cluster.inject("lost-request", resource="pods", verbs=["delete"], duration="2m")
+    cluster.run_for("59850ms").patch("Job", "work", {"spec": {"parallelism": 0}})  # the controller sees this, but not yet the failure
+    cluster.run_for("3s").patch("Job", "work", {"spec": {"parallelism": 1}})
+    assert sorted(pod["status"]["phase"] for pod in cluster.run_for("5s").list("Pod")) == ["Failed", "Running"]
+    assert "failed" not in cluster.get("Job", "work")["status"]
 
 
 def test_a_stateful_set_goes_on_when_the_claim_of_a_former_pod_is_gone():

@@ -107,8 +107,10 @@ class WriteChecks(WriteObserver):
             if problems and self._is_to_blame(check, write):
                 raise AssertionError(check.rule(f"{controller} {VERBS[write.action]} {describe(write.new)}, which {problems[0]}"))
         state.earlier.append(write)
-        if controller == "job-controller" and write.resource == "pods" and write.action == "update" and spoils_count(write.old, write.new):
-            state.miscounted_jobs.add(controller_uid(write.new))
+        if controller == "job-controller" and write.resource == "pods" and write.action == "update":
+            is_cached = self._has_seen("pods", meta.key_of(write.old))
+            if spoils_count(write.old, write.new, is_cached):
+                state.miscounted_jobs.add(controller_uid(write.new))
         if controller == "horizontal-pod-autoscaler-controller" and write.action == "update":
             state.scaled_ns[key] = time_ns
 
