@@ -107,7 +107,9 @@ class Scheduler(SchedulingLoop):
             self.metrics_feed.start()
 
     def stop(self) -> None:
-        """Cancel the plugins' timers, because the process has ended."""
+        """End the scheduling cycles, the binding cycles and their timers, because the process has ended."""
+        self.batches.stop()
+        self.bindings.stop()
         self.retries.stop()
         if self.metrics_feed is not None:
             self.metrics_feed.stop()
@@ -147,8 +149,9 @@ class Scheduler(SchedulingLoop):
         self.kernel.after(self.config.backoff_initial_ns, self._activate, preemptor.uid)
 
     def _activate(self, uid: str) -> None:
-        self.queue.activate((uid,))
-        self.wakeup.set()
+        if not self.batches.is_stopped:  # an activation runs PreEnqueue
+            self.queue.activate((uid,))
+            self.wakeup.set()
 
     # ---- informer handlers ---------------------------------------------------------------------------------------------------
 

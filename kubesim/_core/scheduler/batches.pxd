@@ -20,6 +20,7 @@ cdef class BatchRunner:
     cdef Py_ssize_t batch_max    # the number of Pods after which ``run`` yields to the event loop
     cdef readonly Wakeup wakeup  # schedules a call of ``run``
     cdef public bint is_busy     # while this is set, ``run`` pops no Pod
+    cdef readonly bint is_stopped  # once this is set, ``run`` does nothing
     cdef public bint may_pause      # while this is set, every Pod goes to the Python cycle, which can pause the simulation
     cdef public object measure   # None, or a benchmark's function that runs and times a compiled cycle: (attempt, Pod) -> its outcome
     cdef public object chosen_node  # None, or a function from a Pod to a node that is known to fit it, or to None

@@ -13,6 +13,7 @@ from kubesim.scheduler.state.node_table import NodeTable
 class BatchRunner:
     wakeup: Wakeup
     is_busy: bool
+    is_stopped: bool
     may_pause: bool
     chosen_node: object
     measure: Callable[..., object] | None
@@ -26,5 +27,6 @@ class BatchRunner:
         gang_index: Gangs | None,
         batch_max: int,
     ) -> None: ...
+    def stop(self) -> None: ...
     def run(self) -> None: ...
     def set_timer(self) -> int: ...

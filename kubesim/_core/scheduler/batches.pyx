@@ -35,6 +35,7 @@ cdef class BatchRunner:
 
     Attributes:
         is_busy: While this is set, no Pod is popped. It is set until the loop starts.
+        is_stopped: Whether ``stop`` has been called.
         may_pause: While this is set, every Pod goes to the Python cycle, because only that cycle can pause the simulation.
     """
 
@@ -44,8 +45,17 @@ cdef class BatchRunner:
         self.wakeup, self.on_timer = Wakeup(kernel, self.run), self._on_timer
         self.is_busy, self.timer_ns = True, -1
 
+    def stop(self):
+        """Pop no more Pods, even if ``is_busy`` is cleared later."""
+        self.is_busy = self.is_stopped = True
+        if self.timer_ns >= 0:
+            self.kernel.cancel(self.timer)
+            self.timer_ns = -1
+
     def run(self):
         """Schedule one batch of Pods. If more are ready, run again after the other events of this simulated instant."""
+        if self.is_stopped:
+            return
         cdef int64_t now_ns = (<EventQueue> self.kernel).now_ns if isinstance(self.kernel, EventQueue) else self.kernel.now_ns
         cdef Py_ssize_t count, remaining = self.batch_max
         while remaining > 0 and not self.is_busy:

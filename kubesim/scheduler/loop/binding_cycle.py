@@ -199,6 +199,12 @@ class BindingCycles:
             self._stop_waiting(binding)
             binding.framework.run_unreserve(binding.info, binding.row)
 
+    def stop(self) -> None:
+        """Abandon the cycles that wait, because the scheduler's process has ended. So no Unreserve runs."""
+        for binding in self._bindings_by_uid.values():
+            self._stop_waiting(binding)
+        self._bindings_by_uid.clear()
+
     def is_waiting(self, uid: str) -> bool:
         """Return whether a Pod is in Permit or PreBind."""
         return uid in self._bindings_by_uid

@@ -341,6 +341,8 @@ class SchedulingLoop:
         return decision
 
     def _end_cycle(self, queued: QueuedPod, decision: ScheduleResult | None) -> None:
+        if self.batches.is_stopped:
+            return
         self.batches.is_busy = False
         self._apply(queued, decision)
         self.wakeup.set()

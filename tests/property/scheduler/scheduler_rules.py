@@ -119,7 +119,7 @@ class SchedulerRules(RuleBasedStateMachine):
     @change(0.4)
     def restart_scheduler(self):
         self.scheduler.link.cut()
-        self.scheduler.batches.is_busy = True
+        self.scheduler.stop()
         self.start_scheduler()
 
     # -- nodes and other objects
