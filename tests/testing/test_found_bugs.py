@@ -5,6 +5,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.api.meta import controller_reference, with_metadata
 from kubesim.apiserver.requests import patch
+from kubesim.controllers.job import sync
 from kubesim.controllers.pod_gc import disruption_requests
 from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants
@@ -157,6 +158,15 @@ def test_a_surplus_pod_may_fail_without_a_back_off_just_before_its_deletion_is_l
     cluster.run_for("3s").patch("Job", "work", {"spec": {"parallelism": 1}})
     assert sorted(pod["status"]["phase"] for pod in cluster.run_for("5s").list("Pod")) == ["Failed", "Running"]
     assert "failed" not in cluster.get("Job", "work")["status"]
+
+
+def test_an_unseen_label_on_a_failed_pod_excuses_no_missing_back_off(monkeypatch):
+    monkeypatch.setattr(sync, "backoff_left_ns", lambda *_: 0)
+    cluster = checked_cluster_with_a_failing_job(watch_latency="300ms")
+    [pod] = cluster.run_until(lambda _: any(pod["status"]["phase"] == "Failed" for pod in cluster.list("Pod"))).list("Pod")
+    cluster.run_for("1100ms").patch("Pod", pod["metadata"]["name"], {"metadata": {"labels": {"seen": "yes"}}})
+    with pytest.raises(AssertionError, match="E18"):
+        cluster.run_for("4m")
 
 
 def test_a_stateful_set_goes_on_when_the_claim_of_a_former_pod_is_gone():

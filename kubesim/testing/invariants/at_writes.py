@@ -108,8 +108,8 @@ class WriteChecks(WriteObserver):
                 raise AssertionError(check.rule(f"{controller} {VERBS[write.action]} {describe(write.new)}, which {problems[0]}"))
         state.earlier.append(write)
         if controller == "job-controller" and write.resource == "pods" and write.action == "update":
-            is_cached = self._has_seen("pods", meta.key_of(write.old))
-            if spoils_count(write.old, write.new, is_cached):
+            cached_pod = self._cached_version("pods", write.old)  # a surplus Pod may have ended before the controller could see that
+            if spoils_count(write.old, write.new) or spoils_count(cached_pod, write.new):
                 state.miscounted_jobs.add(controller_uid(write.new))
         if controller == "horizontal-pod-autoscaler-controller" and write.action == "update":
             state.scaled_ns[key] = time_ns
@@ -154,6 +154,16 @@ class WriteChecks(WriteObserver):
             if scope in scopes and not self._is_own(write, reconcile):
                 return False
         return len(log) < REMEMBERED_WRITES
+
+    def _cached_version(self, resource: str, obj: Object) -> Object:
+        """Return a stored object as it was before the writes that the controllers' cache lacks."""
+        cached_revision = self._plane.controllers.informers.revision_of(resource)
+        for revision, write, _ in reversed(self._log[resource]):
+            if revision <= cached_revision:
+                break
+            if write.old and meta.uid_of(write.old) == meta.uid_of(obj):
+                obj = write.old
+        return obj
 
     def _is_own(self, write: Write, reconcile: Reconcile | None) -> bool:
         if reconcile is None or not self._state.gets_responses:

@@ -29,15 +29,13 @@ def is_tracked(pod: Object) -> bool:
     return "batch.kubernetes.io/job-tracking" in meta.finalizers_of(pod)
 
 
-def spoils_count(old: Object, pod: Object, is_cached: bool = True) -> bool:
+def spoils_count(old: Object, pod: Object) -> bool:
     """Whether this update of a Pod can make its Job's status disagree with the Pods that exist. Upstream has both cases too.
 
     - A surplus Pod loses its tracking finalizer before it is deleted. If the deletion fails, the Pod runs on and is never counted.
-      Unless the controller's cache had the ``old`` Pod (``is_cached``), that Pod may even have ended just before.
     - An ended Pod that is adopted again gets a new finalizer, and can be counted twice.
     """
-    may_seem_active = is_active(old) or not is_cached
-    is_released_early = may_seem_active and not is_tracked(pod)
+    is_released_early = is_active(old) and not is_tracked(pod)
     is_tracked_again = is_terminal(old) and is_tracked(pod)
     return is_released_early or is_tracked_again
 
