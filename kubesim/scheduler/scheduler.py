@@ -107,7 +107,7 @@ class Scheduler(SchedulingLoop):
             self.metrics_feed.start()
 
     def stop(self) -> None:
-        """End the scheduling cycles, the binding cycles and their timers, because the process has ended."""
+        """Try and bind no more Pods, and cancel the plugins' timers, because the process has ended."""
         self.batches.stop()
         self.bindings.stop()
         self.retries.stop()

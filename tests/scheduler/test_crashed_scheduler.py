@@ -1,4 +1,4 @@
-"""A scheduler that has crashed calls no plugin or extender, whatever it was waiting for."""
+"""A scheduler that has crashed tries and binds no Pod. It only ends the binding cycles that were waiting."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ CONTROL_PLANES = [1, pytest.param(3, marks=pytest.mark.slow)]
 
 
 def recording_plugin(calls):
-    """Return a plugin that appends (instance, method) to ``calls``. A Pod's name says where it is held up."""
+    """Return a plugin that appends (instance, method) to ``calls``. A Pod's name says what the plugin does to it."""
 
     class Recording(ScalarPlugin):
         name = "Recording"
@@ -24,11 +24,11 @@ def recording_plugin(calls):
             calls.append((self, "pre_enqueue"))
 
         def filter_node(self, pod, node):
-            return "it is closed" if pod["metadata"]["name"] == "flush" else None
+            return "it is closed" if pod["metadata"]["name"] == "rejected" else None
 
         def reserve(self, pod, row):
             calls.append((self, "reserve"))
-            return Rejection(ERROR, ("it is broken",)) if pod.name == "back-off" else None
+            return Rejection(ERROR, ("it is broken",)) if pod.name == "error" else None
 
         def unreserve(self, pod, row):
             calls.append((self, "unreserve"))
@@ -39,29 +39,34 @@ def recording_plugin(calls):
         def pre_bind(self, pod, row):
             if pod.name == "pre-bind":
                 yield Until(lambda: False, 2 * MINUTE)
-                calls.append((self, "pre_bind"))
+
+        def bind(self, pod, row):
+            calls.append((self, "bind"))
 
     return Recording
 
 
-def assert_only_its_successor_calls(cluster, calls):
+def crash_and_list_its_later_calls(cluster, calls):
     crashed, _ = calls[-1]
     cluster.crash("kube-scheduler", "1m")
     calls.clear()
-    cluster.run_for("7m")
-    assert [method for plugin, method in calls if plugin is crashed] == []
-    assert calls
+    cluster.run_for("7m")  # a rejected Pod is retried after five minutes
+    assert any(plugin is not crashed for plugin, _ in calls), "no new scheduler has run"
+    return [method for plugin, method in calls if plugin is crashed]
 
 
 @pytest.mark.parametrize("control_planes", CONTROL_PLANES)
-@pytest.mark.parametrize("awaited", ["cycle", "back-off", "flush", "permit", "pre-bind"])
-def test_no_timer_of_a_crashed_scheduler_calls_a_plugin(awaited, control_planes):
+@pytest.mark.parametrize(
+    ("pod_name", "cycle_ns", "expected"),
+    [("plain", 20 * SECOND, []), ("error", 0, []), ("rejected", 0, []), ("permit", 0, ["unreserve"]), ("pre-bind", 0, [])],
+)
+def test_a_crashed_scheduler_only_unreserves_a_pod_whose_wait_fails(pod_name, cycle_ns, expected, control_planes):
     calls = []
     plugin = recording_plugin(calls)
-    config = with_plugin(SchedulerConfig(cycle_ns=20 * SECOND if awaited == "cycle" else 0), plugin)
+    config = with_plugin(SchedulerConfig(cycle_ns=cycle_ns), plugin)
     cluster = Cluster(nodes=2, scheduler_plugins=[plugin], scheduler_config=config, control_planes=control_planes)
-    cluster.run_for("30s").apply(builders.pod(awaited), builders.pod("next"))
-    assert_only_its_successor_calls(cluster.run_for("5s"), calls)
+    cluster.run_for("30s").apply(builders.pod(pod_name), builders.pod("next"))
+    assert crash_and_list_its_later_calls(cluster.run_for("5s"), calls) == expected
 
 
 def test_a_crashed_scheduler_does_not_retry_a_preemptor_whose_eviction_has_failed():
@@ -74,7 +79,7 @@ def test_a_crashed_scheduler_does_not_retry_a_preemptor_whose_eviction_has_faile
     preemptor["spec"]["priorityClassName"] = "high"
     cluster.apply(preemptor)
     allow(cluster.run_for("500ms"))
-    assert_only_its_successor_calls(cluster, calls)
+    assert crash_and_list_its_later_calls(cluster, calls) == []
     assert [pod["metadata"]["name"] for pod in cluster.list("Pod")] == ["preemptor"]
 
 

@@ -46,7 +46,7 @@ cdef class BatchRunner:
         self.is_busy, self.timer_ns = True, -1
 
     def stop(self):
-        """Pop no more Pods, even if ``is_busy`` is cleared later."""
+        """Cancel the queue's timer, and pop no more Pods, even if ``is_busy`` is cleared later."""
         self.is_busy = self.is_stopped = True
         if self.timer_ns >= 0:
             self.kernel.cancel(self.timer)

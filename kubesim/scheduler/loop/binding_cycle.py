@@ -65,6 +65,7 @@ class BindingCycles:
         self._engine = engine
         self._on_bound = bound
         self._on_failed = failed
+        self._is_stopped = False
         self._bindings_by_uid: dict[str, Binding] = {}  # the cycles that are in Permit or PreBind
         # The cycles whose PreBind waits for a condition, by the (resource, key) of each object that the condition depends on.
         self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}
@@ -85,6 +86,14 @@ class BindingCycles:
             self._wait_for_permit(binding, outcome)
         else:
             self._pre_bind(binding, has_waited=False)
+
+    def stop(self) -> None:
+        """Bind and requeue no more Pods, because the scheduler's process has ended.
+
+        A cycle that waits still ends at its timeout, with Unreserve. A crash here does not erase a plugin's global variables, so the
+        reservations in them would otherwise stay for ever.
+        """
+        self._is_stopped = True
 
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
@@ -171,6 +180,8 @@ class BindingCycles:
     # ---- Bind ----------------------------------------------------------------------------------------------------------------
 
     def _bind(self, binding: Binding) -> None:
+        if self._is_stopped:
+            return
         extender_error = binding.framework.bind_by_extender(binding.info, binding.node_name) if binding.framework.extenders else None
         if extender_error:
             self._undo(binding, point="", plugin="", rejection=Rejection(ERROR, (extender_error,)))
@@ -199,12 +210,6 @@ class BindingCycles:
             self._stop_waiting(binding)
             binding.framework.run_unreserve(binding.info, binding.row)
 
-    def stop(self) -> None:
-        """Abandon the cycles that wait, because the scheduler's process has ended. So no Unreserve runs."""
-        for binding in self._bindings_by_uid.values():
-            self._stop_waiting(binding)
-        self._bindings_by_uid.clear()
-
     def is_waiting(self, uid: str) -> bool:
         """Return whether a Pod is in Permit or PreBind."""
         return uid in self._bindings_by_uid
@@ -224,6 +229,8 @@ class BindingCycles:
 
     def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
         """Report that a plugin refused a Pod at an extension point. The Pod is no longer assumed."""
+        if self._is_stopped:
+            return
         # A ``Failure`` takes a message and the plugins that rejected the Pod. ``nominated=""`` clears the Pod's nominated node.
         if rejection.code == ERROR:
             prefix = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender's error has no such prefix
