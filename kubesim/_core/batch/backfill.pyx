@@ -105,7 +105,7 @@ cdef class Reservations:
                 reserve(self, blocked)
                 self.booked_count += 1
                 verdict = verdict_so_far(self, lower, &upper, estimate_ns, limit_N)
-        if verdict == NOWHERE or self.search is None:
+        if verdict == NOWHERE or self.search is None or not self.booked_count:
             return verdict
         if self.needs_joint_trial(unit):  # that trial reads the limits whatever the verdict
             return self.timeline.fits_around(lower, &upper, estimate_ns, limit_N)

@@ -137,7 +137,7 @@ cdef class Timeline:
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t position, row
         cdef int64_t fit_now_count, total = 0
-        cdef int64_t until_ns = min(self.now_ns + length_ns, ENDLESS)  # a node without reservations has ENDLESS as its ``first_ns``
+        cdef int64_t until_ns = self.now_ns + length_ns
         cdef int verdict = ANYWHERE
         memset(limit_N, 0, self.row_count * sizeof(int64_t))
         for position in range(lower.partition.row_count):

@@ -71,7 +71,7 @@ cdef class TimelineSearch(NodeIndex):
     cdef bint has_room(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept:
         """Return whether a unit can run from now for ``length_ns`` without delaying a reservation."""
         cdef int64_t total = 0
-        cdef int64_t until_ns = min(self.timeline.now_ns + length_ns, ENDLESS)
+        cdef int64_t until_ns = self.timeline.now_ns + length_ns
         # This is asked again after each booking, and few bookings touch the node that had room before.
         if self.timeline.count_around(self.roomy_row, lower, upper, until_ns) >= lower.count:
             return True
@@ -91,9 +91,10 @@ cdef class TimelineSearch(NodeIndex):
         """
         cdef Timeline timeline = self.timeline
         cdef Py_ssize_t index, row
-        cdef int64_t count, until_ns = min(timeline.now_ns + length_ns, ENDLESS)
+        cdef int64_t count, until_ns = timeline.now_ns + length_ns
         cdef int verdict = ANYWHERE
-        if timeline.booked_count > lower.partition.row_count:  # reading every node is then faster
+        # There may be fewer nodes than bookings. And for a unit that never ends, the timeline counts with ``upper`` on every node.
+        if timeline.booked_count > lower.partition.row_count or until_ns > ENDLESS:
             return timeline.fits_around(lower, upper, length_ns, limit_N)
         for index in range(timeline.booked_count):
             row = (<Booking *> &timeline.booked[index, 0]).row

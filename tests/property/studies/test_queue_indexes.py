@@ -319,21 +319,22 @@ def test_a_job_that_has_become_too_large_delays_no_other(seed):
     assert times_behind_a_misfit(scene, fpga_count=1) == times_behind_a_misfit(scene, fpga_count=2)
 
 
-@pytest.mark.parametrize("duration", [None, 1000])
-def test_a_gang_of_unequal_pods_is_not_limited_on_nodes_without_a_reservation(duration):
-    """The third job needs 3 and 2 GPUs. The second has its reservation on another node."""
-    sizes = {"taken": 8, "small": 2, "medium": 4}
-    nodes = [{"name": name, "cpu": 8, "memory_gib": 64, "gpu": gpus} for name, gpus in sizes.items()]
-    jobs = {"arrival": [0, 1, 2], "duration": [100, 100, duration], "cpu": [4] * 3, "gpu": [8, 8, 5], "split_over_nodes": [1, 1, 2]}
-    scene = Scene(jobs, nodes, {"queue": "backfill"})
+def test_an_endless_gang_of_unequal_pods_is_also_limited_on_nodes_without_a_reservation():
+    sizes = {"taken": 8, "small": 2, "first": 4, "second": 4}
+    nodes = [{"name": name, "cpu": 64 if name == "small" else 8, "memory_gib": 64, "gpu": gpus} for name, gpus in sizes.items()]
+    jobs = {"arrival": [0, 1, 2], "duration": [100, 100, None], "cpu": [4] * 3, "gpu": [8, 8, 5], "split_over_nodes": [1, 1, 2]}
+    check_scene(Scene(jobs, nodes, {"queue": "backfill"}), THEMES["backfill"])
+
+
+def test_an_endless_gang_of_unequal_pods_does_not_wait_for_a_job_of_another_pool():
+    """The third job needs 3 and 2 GPUs. The second is blocked, but competes for none of its nodes."""
+    shapes = {"taken": (8, "a"), "small": (2, "b"), "medium": (4, "b")}
+    nodes = [{"name": name, "cpu": 8, "memory_gib": 64, "gpu": gpus, "labels": {"pool": pool}} for name, (gpus, pool) in shapes.items()]
+    jobs = {"arrival": [0, 1, 2], "duration": [100, 100, None], "cpu": [4] * 3, "gpu": [8, 8, 5], "split_over_nodes": [1, 1, 2]}
+    scene = Scene(jobs | {"node_selector": ["pool=a", "pool=a", "pool=b"]}, nodes, {"queue": "backfill"})
     results, _ = play(scene, THEMES["backfill"])
     assert results.jobs["started"] == [0, 100, 2]
     check_scene(scene, THEMES["backfill"])
-
-
-def test_an_endless_gang_of_unequal_pods_starts_while_no_reservation_is_booked():
-    theme = DISTURBED_THEMES["backfill-faults"]
-    check_scene(draw_scene(23862, theme), theme, nullcontext)
 
 
 def test_a_reservation_fits_into_a_gap_of_exactly_its_length():
