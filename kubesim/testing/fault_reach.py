@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from kubesim.cluster.cluster import Cluster
 from kubesim.faults import api
 from kubesim.faults.interceptor import RequestInfo
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import format_duration
 from kubesim.testing.generate.fault_kinds import ROWS, never_drawn
 from kubesim.testing.generate.faults import targets_of
@@ -86,6 +87,9 @@ class FaultReach:
 
     def restart_programs_with_lost_events(self) -> None:
         """Make them list again. No real watch loses an event, so a correct program need not notice that."""
+        wait_ns = self._cluster.supervisor.faults.request_delay_until_ns - self._cluster.kernel.now_ns
+        if self._programs_with_lost_events and wait_ns >= 0:  # a slow write of the old process must not land after those of the new one
+            self._cluster.run_for(Nanoseconds(wait_ns))
         for name in self._programs_with_lost_events:
             self._cluster.supervisor.restart(name, down_ns=0)
         self._programs_with_lost_events.clear()

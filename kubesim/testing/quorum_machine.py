@@ -204,6 +204,12 @@ class QuorumMachine(HealingMachine, is_built_in=True):
         """
         wait_for_faults(self.quorum, self.__faults_end_ns)  # a fault that begins meanwhile must still have its effect
         self.quorum.faults.limit_scheduled()
+        healed_ns = self.quorum._environment.kernel.now_ns
+        self.__recover_and_settle()
+        if self.quorum._aiming.end_ns > healed_ns:  # an aimed fault has begun at a response that another fault had held back
+            self.__recover_and_settle()
+
+    def __recover_and_settle(self) -> None:
         recover(self.quorum)
         self.quorum.run_for(default_settle_time(self.quorum) if self.settle_time is None else self.settle_time)
 

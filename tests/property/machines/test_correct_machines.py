@@ -47,3 +47,24 @@ def test_a_program_that_writes_nothing_fails(machine, monkeypatch):
     without_shrinking = settings(machine.TestCase.settings, stateful_step_count=5, phases=[Phase.generate], report_multiple_bugs=False)
     with pytest.raises(AssertionError, match="the pages differ"):
         run_state_machine_as_test(machine, settings=without_shrinking)
+
+
+def test_a_program_gets_time_to_recover_from_an_aimed_fault_that_begins_after_the_heal():
+    machine = programs.EtcdClients()
+    machine.choose_seed(seed=0)
+    machine.hit_message({"kind": "lease-expiry", "host": "alice", "verb": "get", "after": 0})
+    machine.inject_directly({"kind": "lose-quorum", "seed": 0, "duration": "10s"})  # holds back the response at which the other begins
+    machine.teardown()
+    assert [entry.kind for entry in machine.quorum.faults.log] == ["lose-quorum"] * 2 + ["isolate-host"] * 2
+
+
+def test_the_restart_after_a_lost_event_waits_for_a_slow_write():
+    """Otherwise the old process's write would overwrite the new one's."""
+    machine = named_kinds.KopfWithFurtherKinds()
+    machine.choose_seed(seed=0, shuffle_ties=False, faults=[])
+    machine.apply(programs.BLOG)
+    for kind in ("slow", "drop-event"):
+        machine.inject({"kind": kind, "duration": "1s", "user": "operator", "after": 0, "times": 1, "delay": "1s"})
+    machine.apply(programs.BLOG | {"spec": {}})
+    machine.teardown()
+    assert machine.cluster.supervisor.faults.affected_count == 2
