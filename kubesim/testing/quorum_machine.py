@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from kubesim.errors import Error
-from kubesim.kernel.durations import Duration, read_argument
+from kubesim.kernel.durations import Duration, Nanoseconds, read_argument
 from kubesim.kernel.time import SECOND
 from kubesim.quorum import Broken, Quorum, aimed_faults
 from kubesim.quorum.recovery import default_settle_time, recover, wait_for_faults
@@ -200,18 +200,22 @@ class QuorumMachine(HealingMachine, is_built_in=True):
     def heal(self) -> None:
         """Wait for the drawn faults to expire and end all others. Then wait for a leader and for all members to catch up.
 
-        Finally, run for ``settle_time``.
+        Finally, run for ``settle_time``. If an aimed fault begins meanwhile, that time counts from its end.
         """
         wait_for_faults(self.quorum, self.__faults_end_ns)  # a fault that begins meanwhile must still have its effect
         self.quorum.faults.limit_scheduled()
-        healed_ns = self.quorum._environment.kernel.now_ns
-        self.__recover_and_settle()
-        if self.quorum._aiming.end_ns > healed_ns:  # an aimed fault has begun at a response that another fault had held back
-            self.__recover_and_settle()
+        quorum = self.quorum
+        healed_ns = quorum._environment.kernel.now_ns
+        recover(quorum)
+        # Most aimed faults begin at the response to the request that they have hit, and that may come only now.
+        if quorum._environment.driver.run_until(lambda: quorum._aiming.end_ns > healed_ns, self.__settle_ns()):
+            recover(quorum)
+            quorum.run_for(self.__settle_ns())
 
-    def __recover_and_settle(self) -> None:
-        recover(self.quorum)
-        self.quorum.run_for(default_settle_time(self.quorum) if self.settle_time is None else self.settle_time)
+    def __settle_ns(self) -> Nanoseconds:
+        if self.settle_time is None:
+            return default_settle_time(self.quorum)
+        return Nanoseconds(self.quorum._checked_duration_ns("settle_time", self.settle_time))
 
     def _kubesim_finish(self) -> None:
         self.heal()

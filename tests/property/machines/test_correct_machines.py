@@ -68,3 +68,12 @@ def test_the_restart_after_a_lost_event_waits_for_a_slow_write():
     machine.apply(programs.BLOG | {"spec": {}})
     machine.teardown()
     assert machine.cluster.supervisor.faults.affected_count == 2
+
+
+def test_the_settle_time_counts_from_the_end_of_a_late_aimed_fault():
+    machine = programs.EtcdClients()
+    machine.choose_seed(seed=0)
+    machine.hit_message({"kind": "lost-answer", "host": "alice", "verb": "txn", "after": 0})
+    hit_seconds = machine.quorum.virtual_seconds
+    machine.teardown()
+    assert machine.quorum.virtual_seconds - hit_seconds == pytest.approx(15, abs=0.5)
