@@ -8,6 +8,7 @@ List a check only with a change by another client that upstream's controller can
 # By module of kubesim/testing/invariants/controllers and by function: the change that the controller may not have seen yet.
 UNSEEN_CHANGES = {
     "autoscalers._scales_towards_the_target": "a Pod comes or goes",
+    "autoscalers._scales_within_limits": "the autoscaler is edited; the write names only the resourceVersion of its target",
     "budgets._counts": "a Pod's readiness changes",
     "budgets._expects_the_scale_of_the_owners": "an owner is scaled",
     "cron_jobs._deletes_for_a_reason": "the policy or a history limit is edited",
