@@ -47,14 +47,20 @@ def reconcile(api, namespace, name):
 
 
 def write_page(site):
+    """Write with a precondition, since a slow request may arrive after the writes of a restarted program."""
     api = client.CoreV1Api()
     page = page_of(site)
+    metadata = page["metadata"]
+    metadata["annotations"] = {"generation": str(site["metadata"]["generation"])}  # so that an undone edit changes the resourceVersion too
     try:
-        api.patch_namespaced_config_map(page["metadata"]["name"], "default", page)
+        stored = api.read_namespaced_config_map(metadata["name"], "default")
     except client.ApiException as error:
         if error.status != 404:
             raise
         api.create_namespaced_config_map("default", page)
+    else:
+        metadata["resourceVersion"] = stored.metadata.resource_version
+        api.replace_namespaced_config_map(metadata["name"], "default", page)
 
 
 def poll():

@@ -6,10 +6,12 @@ The machines are written as a user would write them: from the public API, with t
 import pytest
 from hypothesis import Phase, settings
 from hypothesis.stateful import run_state_machine_as_test
+from kubernetes import client
 
 from tests.property.machines import named_kinds, programs, workloads
 
 pytestmark = pytest.mark.slow
+SLOW_REQUEST = {"kind": "slow", "duration": "1s", "user": "operator", "after": 0, "times": 1, "delay": "1s"}
 # The examples of each machine, for a profile with 100. The cheaper machines get more.
 EXAMPLE_COUNTS = {
     workloads.Deployments: 60,
@@ -58,16 +60,41 @@ def test_a_program_gets_time_to_recover_from_an_aimed_fault_that_begins_after_th
     assert [entry.kind for entry in machine.quorum.faults.log] == ["lose-quorum"] * 2 + ["isolate-host"] * 2
 
 
-def test_the_restart_after_a_lost_event_waits_for_a_slow_write():
-    """Otherwise the old process's write would overwrite the new one's."""
+def write_page_blindly(site):
+    api = client.CoreV1Api()
+    page = programs.page_of(site)
+    try:
+        api.patch_namespaced_config_map(page["metadata"]["name"], "default", page)
+    except client.exceptions.NotFoundException:
+        api.create_namespaced_config_map("default", page)
+
+
+def edit_during_a_slow_write(second_fault, earlier_reads=0):
     machine = named_kinds.KopfWithFurtherKinds()
     machine.choose_seed(seed=0, shuffle_ties=False, faults=[])
     machine.apply(programs.BLOG)
-    for kind in ("slow", "drop-event"):
-        machine.inject({"kind": kind, "duration": "1s", "user": "operator", "after": 0, "times": 1, "delay": "1s"})
+    machine.inject(SLOW_REQUEST | {"after": earlier_reads})
+    if second_fault == "drop-event":
+        machine.inject(SLOW_REQUEST | {"kind": "drop-event"})
     machine.apply(programs.BLOG | {"spec": {}})
+    if second_fault == "stale-restart":
+        machine.inject({"kind": "stale-restart", "duration": "1s", "component": "operator", "lag": 1})
     machine.teardown()
+    return machine
+
+
+def test_the_restart_after_a_lost_event_waits_for_a_slow_write(monkeypatch):
+    """The user has asked for no restart, so a write without a precondition must pass."""
+    monkeypatch.setattr(programs, "write_page", write_page_blindly)
+    machine = edit_during_a_slow_write("drop-event")
     assert machine.cluster.supervisor.faults.affected_count == 2
+
+
+def test_a_slow_write_that_outlasts_a_restart_needs_a_precondition(monkeypatch):
+    edit_during_a_slow_write("stale-restart", earlier_reads=1)
+    monkeypatch.setattr(programs, "write_page", write_page_blindly)
+    with pytest.raises(AssertionError, match="the pages differ"):
+        edit_during_a_slow_write("stale-restart")
 
 
 def test_the_settle_time_counts_from_the_end_of_a_late_aimed_fault():
