@@ -37,6 +37,7 @@ class FilterQueries:
     Attributes:
         checks_all_resources: Every profile checks every resource request, as the default profile does.
         has_custom_filter: Some profile has a custom Filter or PreFilter plugin.
+        has_users_plugins: Some profile has a plugin that a user has written.
         has_extenders: The configuration has a scheduler extender.
         shares_gpus: For each profile, whether it has the plugin GpuDevices.
     """
@@ -47,6 +48,7 @@ class FilterQueries:
         self._table, self._objects = self._first.table, self._first.objects
         self.checks_all_resources = all(map(_checks_all_resources, frameworks.values()))
         self.has_custom_filter = any(map(_has_custom_filter, frameworks.values()))
+        self.has_users_plugins = any(each.user_code.plugins for each in frameworks.values())
         self.has_extenders = bool(self._first.extenders)
         self.shares_gpus = [each.gpu_devices is not None for each in frameworks.values()]
 
@@ -135,7 +137,8 @@ class FilterQueries:
     def allowed_when_empty_N(self, pod: PodInfo) -> Bools:
         """Return which rows have a node that passes the built-in filters that read only the Node object."""
         framework, allowed_N = self._framework(pod), self._table.named_N(None)
-        plugins = [plugin for plugin in framework.filter if plugin.filter_scope is Scope.NODE and plugin not in framework.custom]
+        built_in = [plugin for plugin in framework.filter if plugin not in framework.user_code.not_built_in]
+        plugins = [plugin for plugin in built_in if plugin.filter_scope is Scope.NODE]
         return allowed_N & passes(plugins, pod, self._table.index(None)) if len(allowed_N) else allowed_N
 
     def is_repelled(self, pod: PodInfo) -> bool:
@@ -171,7 +174,7 @@ class FilterQueries:
 
 
 def _has_custom_filter(framework: Framework) -> bool:
-    return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
+    return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.user_code.not_built_in)
 
 
 def _checks_all_resources(framework: Framework) -> bool:

@@ -84,7 +84,7 @@ class Scheduler(SchedulingLoop):
         preemptions: PreemptionLog | None = None,
     ) -> None:
         plugins = tuple(plugins)
-        self._has_custom_plugins = bool(plugins)
+        self._was_given_plugins = bool(plugins)
         config = config and with_release(config, config.release)  # the plugin GangScheduling needs its gate
         self.preemptions = preemptions or PreemptionLog()
         publisher = ApiPublisher(kernel, link, self._on_eviction_failed, self.preemptions)
@@ -140,7 +140,7 @@ class Scheduler(SchedulingLoop):
         handler = partial(self._on_object, short_name)
         # ``SIGNATURE_RESOURCES`` are Namespaces, Services and workloads. The built-in plugins ignore their status, so status updates are
         # skipped. A custom plugin may read the status.
-        if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:
+        if short_name in SIGNATURE_RESOURCES and not self._was_given_plugins:
             handler = reads_fields("metadata.labels", "spec")(handler)
         informer.add_handler(handler)
 

@@ -73,7 +73,7 @@ class GangScreen:
             traits.append(Traits(self._class_of(pod, filters, needs, relations), constraints, requests))
 
         depends_on_others = relations.has_relations or bool(port_numbers)
-        has_equals = is_complete and not filters.has_custom_plugins and not (depends_on_others and self._handle.nominated)
+        has_equals = is_complete and not filters.user_code.may_run and not (depends_on_others and self._handle.nominated)
         slot = self._new_slot(gang, traits, relations, has_equals)
         self._watches.add(slot, [*relations.own_selectors, *(source for needs in all_needs for source in needs.sources)])
         if relations.has_relations:

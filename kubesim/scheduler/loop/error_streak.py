@@ -58,7 +58,7 @@ class ErrorStreak:
         stand_ins = (plugin for plugin in (*framework.filter, *framework.score) if isinstance(plugin, MissingState))
         self.is_from_profile = any(f'"{plugin.name}"' in message for plugin in stand_ins)  # an error quotes its plugin's name
         is_extender_down = any(extender.filter_error == message for extender in framework.extenders)
-        self.may_clear = bool(framework.custom or framework.extenders) and not self.is_from_profile and not is_extender_down
+        self.may_clear = framework.user_code.may_run and not self.is_from_profile and not is_extender_down
         is_lasting = self.is_from_profile or self._kernel.now_ns - self._start_ns >= STREAK_NS_MAX
         if self.on_endless is not None and self.count >= ERRORS_MAX and is_lasting:
             self.on_endless()

@@ -83,7 +83,7 @@ class PodRetries:
             return False
         framework = self._engine.frameworks[pod.facts.scheduler_name]
         deciders = [*rejected_by, *(plugin.name for plugin in framework.post_filter)]
-        return any(name in framework.plugin_objects for name in deciders) or self._engine.has_pods_below(pod.facts.priority)
+        return any(plugin.name in deciders for plugin in framework.user_code.plugins) or self._engine.has_pods_below(pod.facts.priority)
 
     def stop(self) -> None:
         """Drop all retries, because the scheduler's process has ended."""

@@ -124,7 +124,7 @@ class SchedulingLoop:
     def _new_queue(self) -> SchedulingQueue:
         frameworks = self.engine.frameworks.values()
         # The queue takes the queueing hints, or a function that collects them later. Collect now if a custom plugin might raise an error.
-        hints = self._hints() if any(framework.custom for framework in frameworks) else self._hints
+        hints = self._hints() if any(framework.user_code.not_built_in for framework in frameworks) else self._hints
         sort = next(iter(frameworks)).queue_sort  # all profiles have the same
         sort_key = None if sort is None or type(sort) is PrioritySort else sort.sort_key
         backlog = None if self.screen is None else self.screen.backlog

@@ -120,7 +120,7 @@ class CycleSource:
         framework = self._framework
         if self._resources_fit_plugin is None:
             plugins = framework.pre_filter + framework.filter + framework.post_filter
-            return routes.CUSTOM if any(plugin in framework.custom for plugin in plugins) else routes.PROFILE
+            return routes.CUSTOM if any(plugin in framework.user_code.not_built_in for plugin in plugins) else routes.PROFILE
         if pod.facts.node_rules.selects_by_name:
             return routes.NAMES_NODE
         return self._framework.verdicts.of(pod)

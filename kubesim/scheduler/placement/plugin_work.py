@@ -50,13 +50,13 @@ class PluginWork:
 def work_by_plugin(profiles: Iterable[tuple[Sequence[Plugin], int]]) -> dict[str, PluginWork]:
     """Return the work of each custom plugin that filters or scores, by its name.
 
-    ``profiles`` has a pair for each scheduler profile: its custom plugins, and its number of attempts.
+    ``profiles`` has a pair for each scheduler profile: its users' plugins, and its number of attempts.
     """
     instances_by_name: defaultdict[str, list[Plugin]] = defaultdict(list)  # each profile has its own instance of a plugin
     attempt_counts: Counter[str] = Counter()
     for plugins, attempt_count in profiles:
         for plugin in plugins:
-            if plugin.checks and {"filter", "score"}.intersection(plugin.extends):
+            if {"filter", "score"}.intersection(plugin.extends):
                 instances_by_name[plugin.name].append(plugin)
                 attempt_counts[plugin.name] += attempt_count
     return {name: _work_of(instances, max(attempt_counts[name], 1)) for name, instances in instances_by_name.items()}

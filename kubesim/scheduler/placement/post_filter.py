@@ -34,7 +34,7 @@ def _post_filter(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> 
         outcome = plugin.post_filter(info, diagnosis, state)
         if outcome.victims or (outcome.victims is not None and outcome.node_name):
             return with_preemption(outcome, plugin, state)
-        if outcome.node_name and state.framework.plugin_objects:
+        if outcome.node_name and state.framework.user_code.plugins:
             note_ineffective(outcome, plugin, state)
         if outcome.node_name or outcome.code == ERROR:
             return outcome

@@ -110,7 +110,7 @@ def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator, 
     spread = compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
     modelled = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
     pod_reading_plugins = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
-    if any(plugin.name not in modelled or plugin in state.framework.custom for plugin in pod_reading_plugins):
+    if any(plugin.name not in modelled or plugin in state.framework.user_code.not_built_in for plugin in pod_reading_plugins):
         return None
     selectors = filtering_selectors([pod])
     port_numbers = {number for _, _, number in pod.facts.host_ports}

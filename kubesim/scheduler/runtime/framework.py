@@ -114,10 +114,10 @@ class Framework:
         self._active_by_features: dict[int, ActivePlugins] = {}
 
         self.extenders = list(extenders)
-        self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]  # a subclass is custom
-        self.user_code = UserCode(self.pre_filter + self.filter, self.score, self.reserve, extenders)
+        not_built_in = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]  # nor is a subclass built in
+        self.user_code = UserCode(not_built_in, self.pre_filter + self.filter, self.score, self.reserve, extenders)
         self.attempt = Attempt()
-        self.has_custom_gate = any(plugin in self.custom for plugin in self.pre_enqueue)
+        self.has_custom_gate = any(plugin in not_built_in for plugin in self.pre_enqueue)
         self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)
 
     def _create_plugins(self, classes_by_name: Mapping[str, type[Plugin]], handle: Handle) -> None:
@@ -179,7 +179,7 @@ class Framework:
         def applicable(plugins: list[Plugin]) -> list[Plugin]:
             """Keep the custom plugins, and the built-in ones that need no feature bit that the Pods lack."""
             missing_features = ~features
-            return [plugin for plugin in plugins if not plugin.feature & missing_features or plugin in self.custom]
+            return [plugin for plugin in plugins if not plugin.feature & missing_features or plugin in self.user_code.not_built_in]
 
         with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature or plugin.checks]
         after_selection = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
@@ -214,7 +214,8 @@ class Framework:
 
     def built_in_filters(self, pod: PodInfo) -> list[Plugin]:
         """Return the filter plugins that apply to a Pod, without the custom ones and those that fail for lack of their PreFilter."""
-        return [plugin for plugin in self.plugins_for(pod).filter if plugin not in self.custom and not isinstance(plugin, MissingState)]
+        not_built_in = self.user_code.not_built_in
+        return [plugin for plugin in self.plugins_for(pod).filter if plugin not in not_built_in and not isinstance(plugin, MissingState)]
 
     def gate(self, pod: PodInfo) -> tuple[str, str] | None:
         """Run PreEnqueue. Return (plugin name, message) of the first plugin that keeps the Pod out of the queue, or None."""

@@ -53,7 +53,7 @@ class ProfileFilters:
         self.gpu_devices = framework.gpu_devices
         self.devices = next((plugin for plugin in built_in.values() if isinstance(plugin, DynamicResources)), None)
         self.volumes = [plugin for name, plugin in built_in.items() if name in VOLUME_FILTERS]
-        self.has_custom_plugins = bool(framework.custom or framework.extenders)
+        self.user_code = framework.user_code
         self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self._post_filters = framework.post_filter

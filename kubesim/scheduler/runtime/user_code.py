@@ -12,9 +12,17 @@ from kubesim.scheduler.framework.extender import ExtenderClient
 
 
 class UserCode:
-    """The users' code of one profile. The arguments are all of its plugins at each point. A plugin with ``checks`` is a user's.
+    """The users' code of one profile.
+
+    Args:
+        not_built_in: The profile's plugins that are not in the registry of built-in ones.
+        filters: All of its plugins at PreFilter and Filter. ``scores`` and ``reserves`` are those of the other two points.
+        extenders: The extenders of the configuration.
 
     Attributes:
+        plugins: The plugins that a user has written. Only these have ``checks``, which validate what their methods return.
+        not_built_in: Those, and kubesim's optional plugins, such as GpuDevices. No shortcut may assume what they read.
+        may_run: Whether any of them, or an extender, takes part in a decision.
         has_scores: Whether a user's plugin or an extender scores nodes.
         has_cluster_filters: Whether a Pod on one node may change what a filter plugin says about another node.
         has_final_reserves: Whether any plugin has a final Reserve.
@@ -25,7 +33,17 @@ class UserCode:
         skips_reserves: The same for the final Reserves.
     """
 
-    def __init__(self, filters: list[Plugin], scores: list[Plugin], reserves: list[Plugin], extenders: Sequence[ExtenderClient]) -> None:
+    def __init__(
+        self,
+        not_built_in: list[Plugin],
+        filters: list[Plugin],
+        scores: list[Plugin],
+        reserves: list[Plugin],
+        extenders: Sequence[ExtenderClient],
+    ) -> None:
+        self.plugins = [plugin for plugin in not_built_in if plugin.checks]
+        self.not_built_in = not_built_in
+        self.may_run = bool(not_built_in or extenders)
         self._filters = [plugin for plugin in filters if plugin.checks]
         self._scores = [plugin for plugin in scores if plugin.checks]
         self._has_scoring_extender = any(extender.config.prioritize_verb for extender in extenders)

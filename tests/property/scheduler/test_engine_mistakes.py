@@ -89,7 +89,7 @@ def node(name, **more):
 
 def contents(engine):
     pods = {each["metadata"]["name"]: engine.pods(each["metadata"]["name"]) for each in engine.nodes()}
-    reserved = [plugin.reserved for plugin in engine.frameworks["default-scheduler"].custom]
+    reserved = [plugin.reserved for plugin in engine.frameworks["default-scheduler"].user_code.not_built_in]
     return engine.nodes(), pods, reserved, list(engine.nominator), engine.tie_stream.position, list(engine.gangs.by_name)
 
 

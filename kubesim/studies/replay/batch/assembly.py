@@ -170,8 +170,7 @@ def attach_allocator(
 def _new_trials(player: Player) -> ArrayTrials | SchedulerTrials:
     if isinstance(player, ArrayLoop):
         return ArrayTrials(player)
-    has_users_plugins = bool(player.engine.filters.watched_by_users_plugins())
-    return PluginTrials(player) if has_users_plugins else SchedulerTrials(player)
+    return PluginTrials(player) if player.engine.filters.has_users_plugins else SchedulerTrials(player)
 
 
 def _fit_test(trials: ArrayTrials | SchedulerTrials, nodes: QueueNodes, needs_scheduler: bool, is_uneven_gang_J: Bools) -> FitTest:

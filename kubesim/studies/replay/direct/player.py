@@ -33,7 +33,7 @@ from kubesim.results import Results
 from kubesim.results.attempts import Attempts, Times
 from kubesim.results.node_history import NodeVersions
 from kubesim.results.tabulate import tabulate_replay, with_scaling
-from kubesim.scheduler import GpuDevices, PodInfo
+from kubesim.scheduler import PodInfo
 from kubesim.studies.fault_source import Scenario
 from kubesim.studies.replay.amounts import Amounts
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
@@ -68,8 +68,8 @@ class DirectPlayer(Player, TraceFeed):
     def __init__(self, config: ClusterConfig, seed: int, trace: Trace, faults: Scenario | None, spare: FixedNodes | None) -> None:
         may_nodes_change = faults is not None or config.autoscaler is not None
         needs_kubelet_fields = may_nodes_change or selects_beta_labels(trace)
-        has_custom_plugins = config.scheduler_plugins not in ((), (GpuDevices,))  # they may read any field of a Node, and keep state
-        if needs_kubelet_fields or has_custom_plugins or trace.objects is not None or trace.inelastic is not None:
+        # A user's plugin may read any field of a Node, and keep state.
+        if needs_kubelet_fields or config.lists_users_plugins or trace.objects is not None or trace.inelastic is not None:
             spare = None
         elif spare is not None and spare.suits(config, trace):
             spare.use_profiles(config)
