@@ -109,8 +109,7 @@ class Scheduler(SchedulingLoop):
     def stop(self) -> None:
         """Try and bind no more Pods, and cancel the plugins' timers, because the process has ended."""
         self.batches.stop()
-        self.bindings.stop()
-        self.retries.stop()
+        self.retries.timers.cancel_all()
         if self.metrics_feed is not None:
             self.metrics_feed.stop()
 

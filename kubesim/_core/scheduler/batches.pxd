@@ -9,6 +9,14 @@ from kubesim._core.scheduler.queue cimport Queue
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
 
+cdef enum LoopState:
+    NEW       # the scheduler has yet to list the cluster
+    READY     # ``run`` pops Pods, which it does in no other state
+    IN_CYCLE  # a Pod has been popped, and the virtual time of its cycle has yet to pass
+    PAUSED    # a Pod has been popped, and waits for other code to choose its node
+    STOPPED   # the scheduler's process has ended; no transition leaves this state
+
+
 @cython.final
 cdef class BatchRunner:
     cdef object kernel, table    # the simulation's event loop, and the scheduler's table of nodes
@@ -19,8 +27,7 @@ cdef class BatchRunner:
     cdef object gang_index      # the index of gang members; None unless each gang becomes pending at once and needs no Permit plugin
     cdef Py_ssize_t batch_max    # the number of Pods after which ``run`` yields to the event loop
     cdef readonly Wakeup wakeup  # schedules a call of ``run``
-    cdef public bint is_busy     # while this is set, ``run`` pops no Pod
-    cdef readonly bint is_stopped  # once this is set, ``run`` does nothing
+    cdef LoopState state
     cdef public bint may_pause      # while this is set, every Pod goes to the Python cycle, which can pause the simulation
     cdef public object measure   # None, or a benchmark's function that runs and times a compiled cycle: (attempt, Pod) -> its outcome
     cdef public object chosen_node  # None, or a function from a Pod to a node that is known to fit it, or to None
@@ -28,6 +35,7 @@ cdef class BatchRunner:
     cdef int64_t timer_ns        # when the timer that retries waiting Pods fires; -1 without a timer
     cdef int timer_priority
 
+    cdef int enter(self, LoopState state) except -1
     cpdef int set_timer(self) except -1
     cdef Py_ssize_t attempt_compiled(self, QueuedPod queued) except -1
     cdef Py_ssize_t bind_gang(self, CompiledCycle cycle, QueuedPod popped) except -1

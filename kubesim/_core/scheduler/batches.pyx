@@ -22,7 +22,7 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 
 @cython.final
 cdef class BatchRunner:
-    """Drives one scheduling loop.
+    """Drives one scheduling loop, and has its state. The .pxd file lists the states.
 
     Args:
         kernel: The simulation's event loop.
@@ -34,8 +34,6 @@ cdef class BatchRunner:
         batch_max: The number of Pods after which ``run`` yields to the event loop.
 
     Attributes:
-        is_busy: While this is set, no Pod is popped. It is set until the loop starts.
-        is_stopped: Whether ``stop`` has been called.
         may_pause: While this is set, every Pod goes to the Python cycle, because only that cycle can pause the simulation.
     """
 
@@ -43,22 +41,43 @@ cdef class BatchRunner:
         self.kernel, self.table, self.outcomes, self.queue = kernel, table, outcomes, outcomes.queue
         self.cycles, self.python_cycle, self.gang_index, self.batch_max = cycles, python_cycle, gang_index, batch_max
         self.wakeup, self.on_timer = Wakeup(kernel, self.run), self._on_timer
-        self.is_busy, self.timer_ns = True, -1
+        self.state = NEW
+        self.timer_ns = -1
+
+    @property
+    def is_stopped(self):
+        """Whether the scheduler's process has ended."""
+        return self.state == STOPPED
+
+    cdef int enter(self, LoopState state) except -1:
+        if self.state != STOPPED:
+            self.state = state
+        return 0
+
+    def become_ready(self):
+        """Let ``run`` pop Pods: at the start, and after a cycle or a pause."""
+        self.enter(READY)
+
+    def begin_cycle(self):
+        """Pop no Pod while the virtual time of a cycle passes."""
+        self.enter(IN_CYCLE)
+
+    def pause(self):
+        """Pop no Pod while other code chooses the node of the last one."""
+        self.enter(PAUSED)
 
     def stop(self):
-        """Cancel the queue's timer, and pop no more Pods, even if ``is_busy`` is cleared later."""
-        self.is_busy = self.is_stopped = True
+        """Cancel the queue's timer, and never pop a Pod again."""
+        self.enter(STOPPED)
         if self.timer_ns >= 0:
             self.kernel.cancel(self.timer)
             self.timer_ns = -1
 
     def run(self):
         """Schedule one batch of Pods. If more are ready, run again after the other events of this simulated instant."""
-        if self.is_stopped:
-            return
         cdef int64_t now_ns = (<EventQueue> self.kernel).now_ns if isinstance(self.kernel, EventQueue) else self.kernel.now_ns
         cdef Py_ssize_t count, remaining = self.batch_max
-        while remaining > 0 and not self.is_busy:
+        while remaining > 0 and self.state == READY:
             queued = self.queue.pop(now_ns)
             if queued is None:
                 break
@@ -66,7 +85,7 @@ cdef class BatchRunner:
             if not count:
                 count = <Py_ssize_t> self.python_cycle(queued, remaining)
             remaining -= count
-        if self.is_busy:
+        if self.state != READY:
             return
         if remaining <= 0 and self.queue.has_ready(now_ns):
             self.wakeup.set()

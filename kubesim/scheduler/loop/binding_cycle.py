@@ -57,15 +57,21 @@ class Binding:
 
 
 class BindingCycles:
-    """The binding cycles of one scheduler. ``bound`` or ``failed`` is called when one ends."""
+    """The binding cycles of one scheduler. ``bound`` or ``failed`` is called when one ends.
 
-    def __init__(self, kernel: Kernel, link: Sender, engine: SchedulingEngine, bound: OnBound, failed: OnFailed) -> None:
+    Once ``is_stopped`` says that the scheduler's process has ended, no Pod is bound or requeued. A cycle that waits still ends at its
+    timeout, with Unreserve. A crash here does not erase a plugin's global variables, so the reservations in them would stay for ever.
+    """
+
+    def __init__(
+        self, kernel: Kernel, link: Sender, engine: SchedulingEngine, bound: OnBound, failed: OnFailed, is_stopped: Callable[[], bool]
+    ) -> None:
         self._kernel = kernel
         self._client = link
         self._engine = engine
         self._on_bound = bound
         self._on_failed = failed
-        self._is_stopped = False
+        self._is_stopped = is_stopped
         self._bindings_by_uid: dict[str, Binding] = {}  # the cycles that are in Permit or PreBind
         # The cycles whose PreBind waits for a condition, by the (resource, key) of each object that the condition depends on.
         self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}
@@ -86,14 +92,6 @@ class BindingCycles:
             self._wait_for_permit(binding, outcome)
         else:
             self._pre_bind(binding, has_waited=False)
-
-    def stop(self) -> None:
-        """Bind and requeue no more Pods, because the scheduler's process has ended.
-
-        A cycle that waits still ends at its timeout, with Unreserve. A crash here does not erase a plugin's global variables, so the
-        reservations in them would otherwise stay for ever.
-        """
-        self._is_stopped = True
 
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
@@ -180,7 +178,7 @@ class BindingCycles:
     # ---- Bind ----------------------------------------------------------------------------------------------------------------
 
     def _bind(self, binding: Binding) -> None:
-        if self._is_stopped:
+        if self._is_stopped():
             return
         extender_error = binding.framework.bind_by_extender(binding.info, binding.node_name) if binding.framework.extenders else None
         if extender_error:
@@ -229,7 +227,7 @@ class BindingCycles:
 
     def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
         """Report that a plugin refused a Pod at an extension point. The Pod is no longer assumed."""
-        if self._is_stopped:
+        if self._is_stopped():
             return
         # A ``Failure`` takes a message and the plugins that rejected the Pod. ``nominated=""`` clears the Pod's nominated node.
         if rejection.code == ERROR:

@@ -6,6 +6,7 @@ those Pods are bound or deleted.
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 
+from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.waiting import GATED, QueuedPod
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.engine import SchedulingEngine
@@ -44,6 +45,11 @@ class RetryTimers:
             self._kernel.cancel(timer)
             del self._timers[due_ns]
 
+    def cancel_all(self) -> None:
+        """Drop all retries."""
+        for key in list(self.due_ns):
+            self.cancel(key)
+
     def _fire(self, due_ns: int) -> None:
         _, keys = self._timers.pop(due_ns)
         for key in keys:
@@ -52,21 +58,20 @@ class RetryTimers:
 
 
 class PodRetries:
-    """Gives the plugins' requests to the Pods of a scheduling loop. ``wake`` runs that loop. The keys of ``timers`` are uids."""
+    """Gives the plugins' requests to the Pods of a scheduling loop. ``batches`` runs that loop. The keys of ``timers`` are uids."""
 
-    def __init__(self, kernel: Kernel, engine: SchedulingEngine, queue: SchedulingQueue, wake: Callable[[], object]) -> None:
+    def __init__(self, kernel: Kernel, engine: SchedulingEngine, queue: SchedulingQueue, batches: BatchRunner) -> None:
         self._kernel = kernel
         self._engine = engine
         self._clock = engine._kubesim_clock
         self._queue = queue
-        self._wake = wake
-        self._is_stopped = False
+        self._batches = batches
         self.timers = RetryTimers(kernel, self._retry)
 
     def after_attempt(self, pods: Sequence[QueuedPod], rejected_by: Sequence[str]) -> None:
         """Handle the request that was made while the plugins decided about some Pods. ``rejected_by`` is empty if these have passed."""
         due_ns = self._clock.take_request()
-        if due_ns is None or self._is_stopped or not self._may_time_help(pods[0].info, rejected_by):
+        if due_ns is None or self._batches.is_stopped or not self._may_time_help(pods[0].info, rejected_by):
             return
         # A Pod cannot be retried before its present cycle has ended.
         due_ns = max(due_ns, self._kernel.now_ns + self._engine.config.cycle_ns + 1)
@@ -85,16 +90,10 @@ class PodRetries:
         deciders = [*rejected_by, *(plugin.name for plugin in framework.post_filter)]
         return any(plugin.name in deciders for plugin in framework.user_code.plugins) or self._engine.has_pods_below(pod.facts.priority)
 
-    def stop(self) -> None:
-        """Drop all retries, because the scheduler's process has ended."""
-        self._is_stopped = True
-        for uid in list(self.timers.due_ns):
-            self.timers.cancel(uid)
-
     def _retry(self, uids: Iterable[Hashable]) -> None:
         for queued in filter(None, map(self._queue.get, map(str, uids))):
             if queued.place == GATED:
                 self._queue.update(queued.info, (), None, self._kernel.now_ns)  # runs PreEnqueue again
             else:
                 self._queue.activate((queued.info.uid,))
-        self._wake()
+        self._batches.wakeup.set()

@@ -6,6 +6,7 @@ divided among these objects:
 - ``BatchRunner`` (compiled) pops the Pods and decides the simple cases itself. For all others it calls ``_attempt``.
 - ``SchedulingEngine`` runs the plugins to choose a node.
 - ``Outcomes`` then assumes, reserves or rejects the Pod, and a ``Publisher`` reports the result.
+- ``Pause`` holds a popped Pod while other code chooses its node.
 
 A *gang* is a PodGroup, whose Pods are scheduled all or nothing. ``info.facts`` is a Pod's parsed spec. A scheduling cycle takes
 ``cycle_ns`` of virtual time. With 0, a whole batch of Pods is decided at one instant.
@@ -13,13 +14,13 @@ A *gang* is a PodGroup, whose Pods are scheduled all or nothing. ``info.facts`` 
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import cached_property
 
 from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.outcomes import Outcomes, Publisher
-from kubesim._core.scheduler.waiting import ERROR_BACKOFF, GATED, GONE, IN_FLIGHT, QueuedPod
+from kubesim._core.scheduler.waiting import ERROR_BACKOFF, GATED, GONE, QueuedPod
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.backlog import BacklogScreen, PendingGang
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
@@ -32,6 +33,7 @@ from kubesim.scheduler.loop.changes import node_changes
 from kubesim.scheduler.loop.error_streak import ErrorStreak
 from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_member_count, priority_conflict
 from kubesim.scheduler.loop.metrics_feed import MetricsFeed
+from kubesim.scheduler.loop.pause import Pause
 from kubesim.scheduler.loop.requeue_limit import RequeueLimit
 from kubesim.scheduler.loop.retries import PodRetries
 from kubesim.scheduler.plugins.priority_sort import PrioritySort
@@ -58,8 +60,7 @@ class SchedulingLoop:
         engine: An engine that was restarted after an earlier run, in place of a new one with ``config``, ``plugins`` and ``transport``.
 
     Attributes:
-        paused_pod (QueuedPod | None): The popped Pod at which the loop has paused. External code may choose its node with ``resume``.
-        on_pause (Callable): Called after ``paused_pod`` is set. By default it stops the event loop.
+        pause: Lets other code choose the node of a popped Pod.
         metrics_feed: Samples the usage, if a plugin watches it.
     """
 
@@ -92,7 +93,7 @@ class SchedulingLoop:
         self._clock = engine._kubesim_clock
         self.config = engine.config
         self._gangs_are_atomic = gangs_are_atomic
-        self._preempts_as_group = self.config.release.has("WorkloadsV1beta1") and self.config.release.has("GenericWorkload")
+        self.preempts_as_group = self.config.release.has("WorkloadsV1beta1") and self.config.release.has("GenericWorkload")
         # ``BacklogScreen`` skips those retries of unschedulable Pods that are certain to fail. If a cycle takes time, such retries delay
         # other Pods, so they must run.
         self.screen = BacklogScreen(engine, self._pending_gang) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
@@ -100,9 +101,9 @@ class SchedulingLoop:
         engine.gangs.activate = self._activate_for_plugin
         engine.gangs.activate_unplaced = self._activate_unplaced
         self._last_activation: tuple[Gang, int] | None = None
-        self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed)
+        self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed, self._is_stopped)
         self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
-        self._requeues = RequeueLimit(kernel, self.queue, self.outcomes)
+        self.requeues = RequeueLimit(kernel, self.queue, self.outcomes)
         self.errors = ErrorStreak(kernel, self.outcomes)
         kernel.standstill.sizes[name] = self._size
         # The compiled scheduling cycle of each profile, which can be used only if cycles take no time and call no extender.
@@ -110,13 +111,15 @@ class SchedulingLoop:
         gang_index = engine.gangs if gangs_are_atomic else None
         self.batches = BatchRunner(kernel, engine.table, self.outcomes, dict(cycles), self._attempt, gang_index, self.config.batch_max)
         self.wakeup = self.batches.wakeup  # ``wakeup.set()`` schedules a run of the loop
-        self.paused_pod: QueuedPod | None = None
-        self.on_pause: Callable[[], object] = kernel.stop
+        self.pause = Pause(self)
 
     @cached_property
     def retries(self) -> PodRetries:
         """The retries that plugins have requested. There are none until a plugin has read the clock."""
-        return PodRetries(self.kernel, self.engine, self.queue, self.wakeup.set)
+        return PodRetries(self.kernel, self.engine, self.queue, self.batches)
+
+    def _is_stopped(self) -> bool:
+        return self.batches.is_stopped
 
     def _size(self) -> int:
         return self.engine.node_count + len(self.queue) + max(len(self.engine.cache.pods), self.scheduled_count)
@@ -145,7 +148,7 @@ class SchedulingLoop:
 
     def begin(self) -> None:
         """Start scheduling."""
-        self.batches.is_busy = False  # while this is set, the runner pops no Pod
+        self.batches.become_ready()
         self.wakeup.set()
 
     @property
@@ -157,15 +160,6 @@ class SchedulingLoop:
     def failed_count(self) -> int:
         """The number of failed attempts so far."""
         return self.outcomes.failed_count
-
-    @property
-    def may_pause(self) -> bool:
-        """Whether the loop stops at each popped Pod, stores it in ``paused_pod``, and waits for ``resume``."""
-        return self.batches.may_pause
-
-    @may_pause.setter
-    def may_pause(self, pauses: bool) -> None:
-        self.batches.may_pause = pauses
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
@@ -216,7 +210,7 @@ class SchedulingLoop:
 
     def on_cluster_event(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
         """Pass a cluster event to the queue, and wake the loop if that requeued a Pod."""
-        self._requeues.reset()
+        self.requeues.reset()
         if self.queue.event(event, old, new, self.kernel.now_ns):
             self.wakeup.set()
 
@@ -230,18 +224,14 @@ class SchedulingLoop:
         if self._clock.is_read:
             self._clock.take_request()  # drop one that was made for a different Pod
         if self.batches.may_pause:
-            self.paused_pod, self.batches.is_busy = queued, True
-            self.on_pause()
-        elif queued.info.facts.group and (required_count := self._required_gang_size(queued.info)):
-            return self._attempt_gang(queued, required_count)
-        elif self.config.cycle_ns:
-            self.batches.is_busy = True
-            self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
-        elif self.queue.has_active() and (alike := self._pop_alike(queued, count_max - 1)):
+            self.pause.begin(queued)
+        elif queued.info.facts.group and (required_count := self.required_gang_size(queued.info)):
+            return self.attempt_gang(queued, required_count)
+        elif not self.config.cycle_ns and self.queue.has_active() and (alike := self._pop_alike(queued, count_max - 1)):
             self._schedule_identical_pods([queued, *alike])
             return 1 + len(alike)
         else:
-            self._apply(queued, self._decide(queued))
+            self.attempt_alone(queued)
         return 1
 
     def _pop_alike(self, first: QueuedPod, count_max: int) -> list[QueuedPod]:
@@ -253,67 +243,16 @@ class SchedulingLoop:
         """Bind each Pod to the node that ``node_of`` returns, which must have checked that it fits. None leaves it to the plugins."""
         self.batches.chosen_node = node_of
 
-    def paused_pods(self) -> list[PodInfo]:
-        """Return the Pod at which the loop has paused, or all Pods of its gang that are in the queue."""
-        assert self.paused_pod is not None
-        info = self.paused_pod.info
-        if not self._required_gang_size(info):
-            return [info]
-        members = map(self.queue.get, self.engine.gangs.members(info.namespace, info.facts.group))
-        return [queued.info for queued in members if queued is not None]
-
-    def resume(self, node_names: Sequence[str] | None, is_reserved: bool = False) -> None:
-        """Continue the paused loop. Bind each of the ``paused_pods`` to its entry in ``node_names``, or with None schedule them as usual.
-
-        The caller must have checked that the Pods fit on those nodes. ``is_reserved`` says that it has also run Reserve for a gang there.
-        """
-        self._requeues.raise_if_reached()  # a policy can go from Pod to Pod without any event of the kernel
-        queued = self.paused_pod
-        assert queued is not None
-        if queued.info.facts.group and (required_count := self._required_gang_size(queued.info)):
-            self._resume_gang(queued, required_count, node_names, is_reserved)
-            return
-        self.paused_pod = None
+    def attempt_alone(self, queued: QueuedPod, node_name: str | None = None) -> None:
+        """Schedule a popped Pod without any other. ``node_name`` is a node on which it is known to fit, or None to run the plugins."""
         if self.config.cycle_ns:
-            decision = self._decide(queued) if node_names is None else ScheduleResult(queued.info, SCHEDULED, node_names[0])
+            self.batches.begin_cycle()
+            decision = self._decide(queued) if node_name is None else ScheduleResult(queued.info, SCHEDULED, node_name)
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, decision)
-            return
-        self.batches.is_busy = False
-        if node_names is None or queued.place == GONE:
+        elif node_name is None or queued.place == GONE:
             self._apply(queued, self._decide(queued))
         else:
-            self.outcomes.bind(queued, node_names[0])
-        self.batches.run()
-
-    def rehearse(self) -> GangTrial:
-        """Return the nodes and victims that ``resume(None)`` would choose for the ``paused_pods``. No random number is used up."""
-        members = self._paused_members()
-        preempts_as_group = self._preempts_as_group and bool(members[0].info.facts.group)
-        user_code = self.engine.filters.user_code(members[0].info)
-        with self.engine.trial(), user_code.skipping(scores=len(members) == 1, reserves=True):
-            return GangTrial(self.engine, members, len(members), preempts_as_group)
-
-    def park_paused(self, rehearsal: GangTrial) -> None:
-        """Continue the paused loop, and set the ``paused_pods`` aside until ``unpark``. If they would need victims, report that failure."""
-        for queued in self._paused_members():
-            self.queue.take(queued.info.uid)
-            if queued.place == IN_FLIGHT:
-                self.queue.park(queued)
-            if not rehearsal.fits_now:
-                self.outcomes.report(queued, Failure(rehearsal.reason().message, rehearsal.rejecting_plugins(), nominated=""))
-        self.paused_pod = None
-        self.batches.is_busy = False
-        self.batches.run()
-
-    def unpark(self, uids: Iterable[str]) -> None:
-        """Try the Pods again that ``park_paused`` has set aside."""
-        self.queue.activate(uids)
-        self.wakeup.set()
-
-    def _paused_members(self) -> list[QueuedPod]:
-        assert self.paused_pod is not None
-        entries = (self.queue.get(info.uid) for info in self.paused_pods())
-        return [queued for queued in entries if queued is not None] or [self.paused_pod]  # it may have been deleted during the pause
+            self.outcomes.bind(queued, node_name)
 
     def _schedule_identical_pods(self, pods: list[QueuedPod]) -> None:
         """Schedule consecutive Pods that no plugin can tell apart, as a batch where the engine can."""
@@ -343,7 +282,7 @@ class SchedulingLoop:
     def _end_cycle(self, queued: QueuedPod, decision: ScheduleResult | None) -> None:
         if self.batches.is_stopped:
             return
-        self.batches.is_busy = False
+        self.batches.become_ready()
         self._apply(queued, decision)
         self.wakeup.set()
 
@@ -369,7 +308,7 @@ class SchedulingLoop:
         """Record an attempt that ended with an error. The run ends with Standstill if it is repeated without end at one instant."""
         self.errors.add(queued, message, self.engine.frameworks[queued.info.facts.scheduler_name])
         if not (self.config.backoff_initial_ns and self.config.backoff_max_ns):
-            self._requeues.count(f"{queued.info.key}: {message}")
+            self.requeues.count(f"{queued.info.key}: {message}")
 
     def _failure_of(self, decision: ScheduleResult) -> Failure:
         if decision.result == FAILED:  # an error, rather than an unschedulable Pod
@@ -392,7 +331,7 @@ class SchedulingLoop:
 
     def _on_binding_failed(self, queued: QueuedPod, failure: Failure, point: str) -> None:
         """Requeue a Pod whose binding cycle failed. It no longer occupies its node, which may make other Pods schedulable."""
-        self._requeues.count(f"{queued.info.key}: {failure.message}")
+        self.requeues.count(f"{queued.info.key}: {failure.message}")
         if self._clock.is_read:
             self.retries.after_attempt([queued], failure.plugins)
         self.outcomes.reject(queued, failure, copies=0 if queued.info.facts.group else 1)
@@ -408,18 +347,18 @@ class SchedulingLoop:
 
     # ---- gangs ---------------------------------------------------------------------------------------------------------------
 
-    def _required_gang_size(self, info: PodInfo) -> int:
+    def required_gang_size(self, info: PodInfo) -> int:
         """How many Pods must be placed together with this one, itself included; 0 if it is placed alone."""
         if not info.facts.group or info.is_terminating:
             return 0
         required_count = len(self.engine.gangs.of(info).members) if self._gangs_are_atomic else missing_member_count(self.engine, info)
-        if self._preempts_as_group:
+        if self.preempts_as_group:
             return max(required_count, 1)
         return required_count if required_count > 1 else 0
 
     def _pending_gang(self, info: PodInfo) -> PendingGang | None:
         """Return the members that have just failed together with this Pod, or None if it has failed alone."""
-        required_count = self._required_gang_size(info)
+        required_count = self.required_gang_size(info)
         if not required_count:
             return None
         entries = map(self.queue.get, self.engine.gangs.of(info).unplaced())
@@ -432,7 +371,7 @@ class SchedulingLoop:
 
     def _activate_for_plugin(self, uids: Iterable[str]) -> None:
         """Retry Pods at once, except those that back off after an error: here they would repeat it before any time has passed."""
-        self._requeues.count("a plugin activates Pods")
+        self.requeues.count("a plugin activates Pods")
         self.queue.activate([uid for uid in uids if (queued := self.queue.get(uid)) and queued.place != ERROR_BACKOFF])
 
     def _activate_unplaced(self, gang: Gang) -> None:
@@ -442,19 +381,7 @@ class SchedulingLoop:
             self._last_activation = activation
             self._activate_for_plugin(gang.unplaced())
 
-    def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None, is_reserved: bool) -> None:
-        infos = self.paused_pods()
-        self.paused_pod, self.batches.is_busy = None, False
-        if node_names is None:
-            self._attempt_gang(popped, required_count)
-        bind = self._bind_reserved if is_reserved else self.outcomes.bind
-        for info, node_name in zip(infos, node_names or ()):
-            queued = popped if info.uid == popped.info.uid else self.queue.take(info.uid)
-            if queued is not None:
-                bind(queued, node_name)
-        self.batches.run()
-
-    def _bind_reserved(self, queued: QueuedPod, node_name: str) -> None:
+    def bind_reserved(self, queued: QueuedPod, node_name: str) -> None:
         """Bind a member to the node that a trial has reserved. The end of the trial could not undo a Reserve without an Unreserve."""
         user_code = self.engine.frameworks[queued.info.facts.scheduler_name].user_code
         if user_code.has_final_reserves:
@@ -463,12 +390,12 @@ class SchedulingLoop:
         else:
             self.outcomes.bind(queued, node_name)
 
-    def _attempt_gang(self, popped: QueuedPod, required_count: int) -> int:
+    def attempt_gang(self, popped: QueuedPod, required_count: int) -> int:
         """Schedule all pending Pods of a gang in one cycle, and return their number. At least ``required_count`` get a node, or none."""
         uids = self.engine.gangs.of(popped.info).unplaced()
         taken = [popped if uid == popped.info.uid else self._take_member(uid) for uid in uids]
         members = [queued for queued in taken if queued is not None]
-        message = priority_conflict(self.engine, members) if self._preempts_as_group else ""
+        message = priority_conflict(self.engine, members) if self.preempts_as_group else ""
         if not message and len(members) < required_count:  # the others are gated or back off, and each retries the gang when that ends
             message = "too few pods of the gang are ready to be scheduled"
         if message:
@@ -484,14 +411,14 @@ class SchedulingLoop:
         return None if has_just_failed else self.queue.take(uid)
 
     def _attempt_members(self, members: list[QueuedPod], required_count: int) -> int:
-        trial = GangTrial(self.engine, members, required_count, self._preempts_as_group)
+        trial = GangTrial(self.engine, members, required_count, self.preempts_as_group)
         if not trial.fits_now:
             self._reject_gang(members, trial)
             return len(members)
         for queued, placement in trial.placements.items():
-            self._bind_reserved(queued, placement.node_name)
+            self.bind_reserved(queued, placement.node_name)
         others = [queued for queued in members if queued not in trial.placements]
-        if others and self._preempts_as_group:
+        if others and self.preempts_as_group:
             self._attempt_members(others, required_count=1)
         else:
             for queued in others:

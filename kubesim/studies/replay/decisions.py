@@ -180,7 +180,7 @@ class DecisionLoop:
         player = self._player
         self.current = None
         while self.current is None:
-            if self._offers_nodes and self._scheduler.paused_pod is not None and (offer := self._offers.next_offer()) is not None:
+            if self._offers_nodes and self._scheduler.pause.pod is not None and (offer := self._offers.next_offer()) is not None:
                 self.current = Decision(player, *offer)
             elif self._queue is not None and self._queue.dispatcher.is_paused:
                 decider = self._queue.decider

@@ -18,7 +18,7 @@ from kubesim.studies.replay.placing import TrialPlacement
 
 
 class PodOffers:
-    """Handles the Pod at which the scheduler has paused (``scheduler.paused_pod``).
+    """Handles the Pod at which the scheduler has paused (``scheduler.pause.pod``).
 
     A single Pod without limits is offered as it is, and bound to the chosen node. A gang, or a unit with limits, goes through a
     *placement*: its Pods get tentative nodes one by one, while the scheduler stays paused, and are then bound together. A gang is offered
@@ -36,7 +36,8 @@ class PodOffers:
     def __init__(
         self, scheduler: SchedulingLoop, pod_of: Callable[[PodInfo], int | None], gang_pods: Callable[[int], Sequence[int]]
     ) -> None:
-        self._scheduler = scheduler
+        self._kernel = scheduler.kernel
+        self._pause = scheduler.pause
         self._engine = scheduler.engine
         self._pod_of = pod_of
         self._node_names: list[Any] = self._engine.node_table().names
@@ -48,42 +49,43 @@ class PodOffers:
         self._placement: TrialPlacement | None = None  # of the unit at which the scheduler is paused, if it needs one
         self._only_row: int | None = None  # the node of the paused Pod, if its limits leave no other
         self.dead_end_count = 0
-        scheduler.on_pause = self._delegate_soon
+        self._pause.on_begin = self._delegate_soon
 
     def start_offering(self) -> None:
         """From now on, stop the event loop at each Pod, so that ``next_offer`` can return it."""
-        self._is_offering = self._scheduler.may_pause = True
-        self._scheduler.on_pause = self._scheduler.kernel.stop
+        self._is_offering = True
+        self._pause.set_enabled(True)
+        self._pause.on_begin = self._kernel.stop
 
     def stop_offering(self) -> None:
         """Let the scheduler choose the node of the current Pod and of all later ones."""
         self._is_offering = False
-        self._scheduler.on_pause = self._delegate_soon
+        self._pause.on_begin = self._delegate_soon
         self._update_pausing()
         self._delegate_to_scheduler()
 
     def confine(self, unit: int, limit_N: Ints) -> None:
         """Limit how many Pods of a unit each node may take. The limits apply only to the scheduler's next attempt at that unit."""
         self._node_limits[unit] = limit_N
-        self._scheduler.may_pause = True
+        self._pause.set_enabled(True)
 
     def forbid(self, unit: int) -> None:
         """Until ``allow``, keep the scheduler from binding a unit, and from preempting Pods of the trace for it."""
         self._forbidden.setdefault(unit, [])
-        self._scheduler.may_pause = True
+        self._pause.set_enabled(True)
 
     def allow(self, unit: int) -> None:
         """Let the scheduler place a unit again."""
         self._preemptors.discard(unit)
         if parked_uids := self._forbidden.pop(unit, None):
-            self._scheduler.unpark(parked_uids)
+            self._pause.unpark(parked_uids)
 
     def retry_forbidden(self) -> None:
         """Let the scheduler try the forbidden units that it has parked. Preempting only Pods from outside the trace may now be enough."""
         for unit, parked_uids in self._forbidden.items():
             if parked_uids:
                 self._forbidden[unit] = []
-                self._scheduler.unpark(parked_uids)
+                self._pause.unpark(parked_uids)
 
     def take_preemptors(self) -> list[int]:
         """Return the forbidden units that the scheduler would have preempted for since the last call."""
@@ -92,14 +94,14 @@ class PodOffers:
         return units
 
     def _update_pausing(self) -> None:
-        self._scheduler.may_pause = self._is_offering or bool(self._node_limits or self._forbidden)
+        self._pause.set_enabled(self._is_offering or bool(self._node_limits or self._forbidden))
 
     def _resumes_forbidden(self, info: PodInfo) -> bool:
         """If the scheduler is paused at a forbidden unit, let it go on without placing that unit, and return True."""
         pod = self._pod_of(info) if self._forbidden else None
         if pod is None or (unit := self._gang_pods(pod)[0]) not in self._forbidden:
             return False
-        trial = self._scheduler.rehearse()
+        trial = self._pause.rehearse()
         victims = [victim for placement in trial.placements.values() for victim in placement.victims]
         if not trial.placements:  # the attempt will fail, and report why
             self._resume(None)
@@ -107,10 +109,10 @@ class PodOffers:
             del self._forbidden[unit]
             self._resume(None)
         else:
-            self._forbidden[unit] = [each.uid for each in self._scheduler.paused_pods()]
+            self._forbidden[unit] = [each.uid for each in self._pause.pods()]
             if victims:
                 self._preemptors.add(unit)
-            self._scheduler.park_paused(trial)
+            self._pause.park(trial)
         return True
 
     def next_offer(self) -> tuple[int, Bools] | None:
@@ -118,7 +120,7 @@ class PodOffers:
 
         Pods that fit nowhere, and Pods that are not part of the trace, are left to the scheduler.
         """
-        while (paused := self._scheduler.paused_pod) is not None:
+        while (paused := self._pause.pod) is not None:
             if self._resumes_forbidden(paused.info):
                 continue
             if offer := self._offer_at(paused.info):
@@ -178,7 +180,7 @@ class PodOffers:
     def _begin_placement(self, pod: int) -> TrialPlacement | None:
         """Start the placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
         pods = self._gang_pods(pod)
-        infos = self._scheduler.paused_pods()
+        infos = self._pause.pods()
         limit_N = self._node_limits.pop(pods[0], None)
         if len(infos) != len(pods):  # not all Pods of the unit wait in the scheduler
             return None
@@ -201,14 +203,14 @@ class PodOffers:
         """Let the scheduler go on, and bind the unit's Pods to these nodes. With None, it chooses them."""
         if not self._is_offering:
             self._update_pausing()
-        self._scheduler.resume(node_names, is_reserved)
+        self._pause.resume(node_names, is_reserved)
 
     def _delegate_soon(self) -> None:
-        self._scheduler.kernel.soon(self._delegate_to_scheduler)
+        self._kernel.soon(self._delegate_to_scheduler)
 
     def _delegate_to_scheduler(self) -> None:
         """Let the scheduler choose the nodes of the paused Pods, within any limits that ``confine`` has set."""
-        while (paused := self._scheduler.paused_pod) is not None:
+        while (paused := self._pause.pod) is not None:
             if self._resumes_forbidden(paused.info):
                 continue
             if (pod := self._pod_of(paused.info)) is not None:
