@@ -11,13 +11,11 @@ from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.runtime.cycle import SignatureStateCache
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NodeVerdicts
-from kubesim.scheduler.runtime.user_code import UserCode
 from kubesim.scheduler.state import (
     REQUIRED_ANTI_AFFINITY,
     AffinityTerm,
     Bools,
     IncomingTerm,
-    Ints,
     PodInfo,
     as_incoming_term,
     required_incoming_terms,
@@ -55,10 +53,6 @@ class FilterQueries:
     def _framework(self, pod: PodInfo) -> Framework:
         return self._frameworks.get(pod.facts.scheduler_name, self._first)
 
-    def user_code(self, pod: PodInfo) -> UserCode:
-        """Return what a dry run must know about the users' plugins and extenders of a Pod's profile."""
-        return self._framework(pod).user_code
-
     def watched_by_users_plugins(self) -> dict[str, set[str]]:
         """Return the API resources that each enabled plugin of the user watches, by the plugin's name."""
         watched = {}
@@ -66,10 +60,6 @@ class FilterQueries:
             for name, objects in framework.plugin_objects.items():
                 watched[name] = {resource.api_name for resource in objects._kubesim_watched}
         return watched
-
-    def choose_among(self, pod: PodInfo, rows: Ints) -> int:
-        """Call ``Placer.choose_among``. The Pod's profile must exist."""
-        return self._placers[pod.facts.scheduler_name].choose_among(pod, rows)
 
     def names(self, scheduler_name: str) -> list[str]:
         """Return the names of a profile's filters, in the order in which they run."""

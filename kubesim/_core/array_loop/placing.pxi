@@ -10,7 +10,7 @@
 # A Pod is an index into the trace, and a unit has the ``size`` Pods from ``first_pod`` on. An array in ``_N`` has an entry per row, and one
 # in ``_P`` per Pod. A set of rows (suffix ``_B``) has a bit per row, in one word for each *block* of 64 rows.
 #
-# The reference implementation, which must choose the same rows, is studies/replay/placing.py.
+# The reference implementation, which must choose the same rows, is scheduler/loop/dry_run.py.
 
 
 @cython.final

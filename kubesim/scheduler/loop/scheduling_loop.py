@@ -40,6 +40,7 @@ from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.queue.hints import Hints
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from kubesim.scheduler.runtime.decision import FAILED, SCHEDULED, ScheduleResult
+from kubesim.scheduler.runtime.user_code import FINAL_RESERVES
 from kubesim.scheduler.state import PodInfo
 from kubesim.scheduler.state.gangs import Gang
 from kubesim.types import Object
@@ -385,7 +386,7 @@ class SchedulingLoop:
         """Bind a member to the node that a trial has reserved. The end of the trial could not undo a Reserve without an Unreserve."""
         user_code = self.engine.frameworks[queued.info.facts.scheduler_name].user_code
         if user_code.has_final_reserves:
-            with user_code.skipping(reserves=True):
+            with user_code.skipping(FINAL_RESERVES):
                 self.outcomes.bind(queued, node_name)
         else:
             self.outcomes.bind(queued, node_name)

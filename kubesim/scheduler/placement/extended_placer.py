@@ -101,7 +101,7 @@ class ExtendedPlacer(Placer):
         scan.apply((Reject(is_rejected_N),))
         # An extender's scores have no limit, so they are added as integers, outside the scan.
         total_F = self.scanner.sums(pod, plan)[rows].astype(np.int64)
-        for extender in () if self._framework.user_code.skips_scores else self._extenders_of(pod):
+        for extender in () if self._framework.user_code.skips.stateful_scores else self._extenders_of(pod):
             if (scores_F := extender.prioritize(pod, rows.tolist())) is not None:
                 total_F += scores_F
         scan.start_with(rows[total_F == total_F.max()])

@@ -26,7 +26,7 @@ def _post_filter(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> 
     messages = []
     requests: tuple[Any, ...] = ()  # the API requests that the plugins want sent together with the Pod's status update
     clears_nomination = False
-    if not state.framework.post_filter or state.framework.user_code.skips_post_filter:
+    if not state.framework.post_filter or state.framework.user_code.skips.post_filter:
         return None
     for plugin in state.framework.post_filter:
         if plugin.needs_pre_filter and not state.has_run_pre_filter(plugin):

@@ -306,7 +306,7 @@ class Framework:
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
         """Run Reserve. If a plugin rejects the Pod, run Unreserve and return (plugin, rejection)."""
         for plugin in self._plugins_for_binding(pod).reserve:
-            if self.user_code.skips_reserves and lacks_unreserve(plugin):
+            if self.user_code.skips.final_reserves and lacks_unreserve(plugin):
                 self.user_code.skipped_reserves.add(plugin.name)
                 continue
             try:

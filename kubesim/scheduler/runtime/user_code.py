@@ -1,4 +1,4 @@
-"""Which calls can leave a trace in the users' plugins and extenders of a profile, and the switches with which a dry run leaves those out.
+"""Which calls can leave a trace in the users' plugins and extenders of a profile, and which of them each kind of dry run leaves out.
 
 A filter or score is *stateful* if it may answer each call differently: it has ``Scope.CLUSTER``, shares no results between Pods, or is an
 extender's. Any other must be a pure function, since its results are cached. A Reserve is *final* if its plugin has no Unreserve.
@@ -6,9 +6,31 @@ extender's. Any other must be a pure function, since its results are cached. A R
 
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from typing import NamedTuple
 
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.framework.extender import ExtenderClient
+
+
+class Skips(NamedTuple):
+    """The calls that are left out."""
+
+    stateful_scores: bool = False
+    post_filter: bool = False  # it includes preemption
+    final_reserves: bool = False
+
+
+NO_SKIPS = Skips()
+# A dry run that asks whether one Pod fits. The scores have no part in the answer.
+ONE_POD = Skips(stateful_scores=True, post_filter=True, final_reserves=True)
+# A dry run whose nodes matter: those of a gang, where each Pod decides where the next fits, or those that the Pods will be bound to.
+CHOOSING_NODES = Skips(post_filter=True, final_reserves=True)
+# The same for a gang that will be bound without another Reserve.
+RESERVING_NODES = Skips(post_filter=True)
+# A dry run that asks which victims one Pod would need.
+ONE_PREEMPTOR = Skips(stateful_scores=True, final_reserves=True)
+# The same for a gang; also the binding of a gang whose final Reserves have run already.
+FINAL_RESERVES = Skips(final_reserves=True)
 
 
 class UserCode:
@@ -28,9 +50,7 @@ class UserCode:
         has_final_reserves: Whether any plugin has a final Reserve.
         has_refused: Whether a user's Reserve that also runs in dry runs has ever refused a node.
         skipped_reserves: The names of the plugins whose final Reserve a dry run has left out.
-        skips_scores: Whether the stateful scores are left out now.
-        skips_post_filter: The same for PostFilter, which includes preemption.
-        skips_reserves: The same for the final Reserves.
+        skips: The calls that are left out now.
     """
 
     def __init__(
@@ -53,7 +73,7 @@ class UserCode:
         self.has_refused = False
         self.skipped_reserves: set[str] = set()
         self._refusing_final_reserves: set[str] = set()
-        self.skips_scores = self.skips_post_filter = self.skips_reserves = False
+        self.skips = NO_SKIPS
 
     @property
     def has_stateful_filters(self) -> bool:
@@ -74,7 +94,7 @@ class UserCode:
 
     def explain_error(self, plugin: Plugin, error: Exception) -> None:
         """Add a remedy to an exception of a plugin's Reserve, if a dry run has left out a score that may store data for it."""
-        if not (self.skips_scores and self._scores and plugin.checks):
+        if not (self.skips.stateful_scores and self._scores and plugin.checks):
             return
         with suppress(AttributeError):  # an exception that is a frozen dataclass takes no note
             error.add_note(
@@ -90,17 +110,12 @@ class UserCode:
             for name in sorted(self._refusing_final_reserves & self.skipped_reserves)
         ]
 
-    def skipping(self, *, scores: bool = False, post_filter: bool = False, reserves: bool = False) -> ExitStack:
+    def skipping(self, skips: Skips) -> ExitStack:
         """Leave out these calls within a ``with`` block. Such blocks do not nest."""
-        self._set_skips(scores, post_filter, reserves)
+        self.skips = skips
         block = ExitStack()  # ``contextmanager`` sets an attribute of a passing exception, which fails for a frozen dataclass
-        block.callback(self._set_skips, scores=False, post_filter=False, reserves=False)
+        block.callback(setattr, self, "skips", NO_SKIPS)
         return block
-
-    def _set_skips(self, scores: bool, post_filter: bool, reserves: bool) -> None:
-        self.skips_scores = scores
-        self.skips_post_filter = post_filter
-        self.skips_reserves = reserves
 
 
 def is_score_stateful(plugin: Plugin) -> bool:

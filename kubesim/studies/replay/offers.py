@@ -12,9 +12,8 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler import PodInfo
-from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.scheduler.loop import DryRun, SchedulingLoop
 from kubesim.scheduler.state import Bools, Ints
-from kubesim.studies.replay.placing import TrialPlacement
 
 
 class PodOffers:
@@ -46,7 +45,7 @@ class PodOffers:
         self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
         self._forbidden: dict[int, list[str]] = {}  # unit -> the uids of its Pods if the scheduler has parked them
         self._preemptors: set[int] = set()  # the forbidden units that the scheduler would have preempted for
-        self._placement: TrialPlacement | None = None  # of the unit at which the scheduler is paused, if it needs one
+        self._placement: DryRun | None = None  # of the unit at which the scheduler is paused, if it needs one
         self._only_row: int | None = None  # the node of the paused Pod, if its limits leave no other
         self.dead_end_count = 0
         self._pause.on_begin = self._delegate_soon
@@ -101,7 +100,7 @@ class PodOffers:
         pod = self._pod_of(info) if self._forbidden else None
         if pod is None or (unit := self._gang_pods(pod)[0]) not in self._forbidden:
             return False
-        trial = self._pause.rehearse()
+        trial = self._pause.dry_run()
         victims = [victim for placement in trial.placements.values() for victim in placement.victims]
         if not trial.placements:  # the attempt will fail, and report why
             self._resume(None)
@@ -177,7 +176,7 @@ class PodOffers:
         else:
             self._placement = self._begin_placement(pod)
 
-    def _begin_placement(self, pod: int) -> TrialPlacement | None:
+    def _begin_placement(self, pod: int) -> DryRun | None:
         """Start the placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
         pods = self._gang_pods(pod)
         infos = self._pause.pods()
@@ -185,13 +184,13 @@ class PodOffers:
         if len(infos) != len(pods):  # not all Pods of the unit wait in the scheduler
             return None
         if self._is_offering and len(pods) > 1:
-            with TrialPlacement(self._engine, infos, limit_N) as dry_run:
+            with DryRun(self._engine, infos, limit_N) as dry_run:
                 needs_placement = dry_run.place_rest()  # whether the whole gang fits
         else:
             needs_placement = limit_N is not None
-        return TrialPlacement(self._engine, infos, limit_N, is_dry_run=False) if needs_placement else None
+        return DryRun(self._engine, infos, limit_N, precedes_binding=True) if needs_placement else None
 
-    def _end_placement(self, placement: TrialPlacement) -> None:
+    def _end_placement(self, placement: DryRun) -> None:
         """Undo a placement that is complete or cannot go on, and resume the scheduler: with its nodes, if they are to be used."""
         uses_rows = placement.finish()
         self._placement = None

@@ -1,8 +1,8 @@
 """Answer "does this job fit?" for the batch queue of a trace replay, by making a dry run of the scheduler and rolling it back.
 
 The queue usually compares resource amounts. That is not enough with custom filter plugins, with Pod affinity, or for a gang (Pods that must
-start together) whose Pods have different requests. It then asks for a dry run, called a *trial*. A trial leaves out the calls
-that could change a user's plugin (scheduler/runtime/user_code.py), except for the scores of a gang.
+start together) whose Pods have different requests. It then asks for a dry run, called a *trial*. The scheduler decides which
+methods of a user's plugin run in it (scheduler/loop/dry_run.py).
 
 A *unit* is a gang, or one Pod of any other job. Pods are identified by their index in the trace, and nodes by their row in the node table.
 A unit is identified by its first Pod, and its last Pod is its smallest. An array with the suffix ``_N`` has one entry per node row.
@@ -18,8 +18,8 @@ import numpy as np
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import without_field
 from kubesim.scheduler import PodInfo, Trial
+from kubesim.scheduler.loop import DryRun, are_filters_node_local, are_filters_pure, foretells_nodes
 from kubesim.scheduler.state import Bools, Ints
-from kubesim.studies.replay.placing import TrialPlacement
 from kubesim.studies.replay.player import Player
 
 
@@ -43,8 +43,8 @@ class SchedulerTrials:
 
     def fits(self, unit: int, limit_N: Ints | None) -> bool:
         """Return whether the scheduler can place a unit now."""
-        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
-            return placement.place_anywhere()
+        with DryRun(self._engine, self._parsed_pods(unit), limit_N) as run:
+            return run.fits()
 
     def fits_without_delaying(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> bool:
         """Return whether ``unit`` can start now without delaying ``blocked_unit``, which waits for ``ending_pods`` to end.
@@ -53,32 +53,32 @@ class SchedulerTrials:
         whose scores must not run in a trial, it allows each node on which the Pod would cause no delay.
         """
         infos = self._parsed_pods(unit)
-        if len(infos) == 1 and self._engine.filters.user_code(infos[0]).has_stateful_scores:
+        if not foretells_nodes(self._engine, infos):
             rows = self._harmless_rows(unit, limit_N, blocked_unit, ending_pods)
             limit_N[:] = 0
             limit_N[rows] = 1
             return bool(rows)
         running = self._player.placed_infos()
-        with TrialPlacement(self._engine, infos, limit_N) as placement:
-            if not placement.place_rest():
+        with DryRun(self._engine, infos, limit_N) as run:
+            if not run.place_rest():
                 return False
-            _remove_pods(placement.trial, running, ending_pods)
-            limit_N[:] = np.bincount(placement.rows, minlength=len(limit_N))
+            _remove_pods(run.trial, running, ending_pods)
+            limit_N[:] = np.bincount(run.rows, minlength=len(limit_N))
             return self.fits(blocked_unit, None)
 
     def _harmless_rows(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> list[int]:
         """Return the nodes on which a single Pod fits now, and leaves room for ``blocked_unit`` once ``ending_pods`` have ended."""
 
         def is_harmless(row: int) -> bool:
-            with TrialPlacement(self._engine, self._parsed_pods(unit), None) as placement:
-                if not placement.place_next(row):
+            with DryRun(self._engine, self._parsed_pods(unit), None) as run:
+                if not run.place_next(row):
                     return False
-                _remove_pods(placement.trial, running, ending_pods)
+                _remove_pods(run.trial, running, ending_pods)
                 return self.fits(blocked_unit, None)
 
         running = self._player.placed_infos()
-        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
-            feasible_rows = placement.feasible().nonzero()[0].tolist()
+        with DryRun(self._engine, self._parsed_pods(unit), limit_N) as run:
+            feasible_rows = run.feasible().nonzero()[0].tolist()
         if len(feasible_rows) <= 2 or not (self._is_node_local(unit) and self._is_node_local(blocked_unit)):
             return list(filter(is_harmless, feasible_rows))
         # Only the nodes that the blocked unit would take need a trial each. One trial stands for all others.
@@ -90,9 +90,7 @@ class SchedulerTrials:
         return harmless_rows + other_rows if any(map(is_harmless, other_rows)) else harmless_rows
 
     def _is_node_local(self, unit: int) -> bool:
-        """Return whether the filter plugins judge each node for a unit by that node alone. A *feature* is affinity, a volume and so on."""
-        infos = self._parsed_pods(unit)
-        return not (self._engine.filters.user_code(infos[0]).has_cluster_filters or any(info.facts.features for info in infos))
+        return are_filters_node_local(self._engine, self._parsed_pods(unit))
 
     def earliest(self, unit: int, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
         """Return the earliest time from ``start_ns`` on at which a unit fits, and the node row of each of its Pods.
@@ -126,7 +124,7 @@ class SchedulerTrials:
                 _remove_pods(trial, running, running)
                 smallest_pod = self._parsed_pods(unit)[-1]
                 possible_N = self._engine.filters.feasible_N(smallest_pod, asks_extenders=False).copy()
-            if not self._engine.filters.user_code(smallest_pod).has_stateful_filters:
+            if are_filters_pure(self._engine, smallest_pod):
                 self._possible_rows_cache[unit] = possible_N
         if self._engine.filters.has_extenders:
             possible_N = self._engine.filters.acceptable_to_extenders_N(self._parsed_pods(unit)[-1], possible_N)
@@ -134,8 +132,8 @@ class SchedulerTrials:
 
     def _try_placement(self, unit: int) -> list[int]:
         """Return the node row that the scheduler would choose for each Pod of a unit, or [] if the unit does not fit."""
-        with TrialPlacement(self._engine, self._parsed_pods(unit), None) as placement:
-            return placement.rows if placement.place_rest() else []
+        with DryRun(self._engine, self._parsed_pods(unit), None) as run:
+            return run.rows if run.place_rest() else []
 
     def _parsed_pods(self, unit: int) -> list[PodInfo]:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""

@@ -1,7 +1,8 @@
-"""Place several Pods, such as a gang, one after another in a scheduler transaction that is always rolled back.
+"""Dry runs: place one Pod, or the Pods of a gang one after another, in a ``Trial`` that is always undone.
 
-Trace replays use this to test whether a gang fits, and to let user code choose a node for each of its Pods. A node is identified by its
-*row*, its index in the scheduler's node table. An array with the suffix ``_N`` has one item per row.
+A replay makes one to learn whether a job fits, and to let a policy or a batch queue choose nodes. This module decides which methods of a
+user's plugin run in it; docs/reference/calls.md describes that for users. A node is identified by its *row*, its index in the node table.
+An array with the suffix ``_N`` has one item per row.
 """
 
 from collections.abc import Sequence
@@ -9,18 +10,20 @@ from contextlib import ExitStack
 
 import numpy as np
 
-from kubesim.scheduler import PodInfo, SchedulingEngine, Trial
-from kubesim.scheduler.state import Bools, Ints
+from kubesim.scheduler.engine import SchedulingEngine
+from kubesim.scheduler.runtime.user_code import CHOOSING_NODES, ONE_POD, RESERVING_NODES, UserCode
+from kubesim.scheduler.state import Bools, Ints, PodInfo
+from kubesim.scheduler.trial import Trial
 
 
-class TrialPlacement(ExitStack):
+class DryRun(ExitStack):
     """A tentative placement in progress. Each Pod sees the earlier ones on their nodes. ``close``, or leaving a ``with`` block, undoes it.
 
     Args:
         engine: The scheduler's engine.
         infos: The parsed Pods, in the order in which they are placed.
         limit_N: How many of the Pods each node may take; None for no limit.
-        is_dry_run: False if the Pods are to be bound after ``finish``.
+        precedes_binding: Whether the Pods are to be bound after ``finish``.
 
     Attributes:
         rows: The node row of each Pod that has been placed so far.
@@ -28,7 +31,7 @@ class TrialPlacement(ExitStack):
         is_reserved: Whether Reserve also runs for the plugins that cannot undo it, so that the binding must not repeat it.
     """
 
-    def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None, is_dry_run: bool = True) -> None:
+    def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None, precedes_binding: bool = False) -> None:
         super().__init__()
         self._engine = engine
         self.infos = infos
@@ -36,11 +39,13 @@ class TrialPlacement(ExitStack):
         # How many more Pods each node may take. ``limit_N`` is padded with zeros, or cut, to the current number of nodes.
         self._remaining_N = None if limit_N is None else _resized(limit_N, count)
         self.rows: list[int] = []
-        self._user_code = engine.filters.user_code(infos[0])
-        # In a gang, the scores and the Reserve of one Pod decide where the next fits.
+        self._user_code = _user_code(engine, infos[0])
         is_gang = len(infos) > 1
-        self._skips_scores = is_dry_run and not is_gang
-        self.is_reserved = is_gang and not is_dry_run and self._user_code.has_final_reserves
+        self.is_reserved = is_gang and precedes_binding and self._user_code.has_final_reserves
+        if self.is_reserved:
+            self._skips = RESERVING_NODES
+        else:
+            self._skips = CHOOSING_NODES if is_gang or precedes_binding else ONE_POD
         self.overrides_scheduler = limit_N is not None
         self.trial = self._tie_trial = self.enter_context(engine.trial())  # the scheduler transaction
         self._inner = self.enter_context(ExitStack())
@@ -69,7 +74,7 @@ class TrialPlacement(ExitStack):
         ``row`` is a feasible node, or None to let the scheduler choose.
         """
         self.overrides_scheduler |= row is not None
-        with self._user_code.skipping(scores=self._skips_scores, post_filter=True, reserves=not self.is_reserved):
+        with self._user_code.skipping(self._skips):
             row = self._best_row() if row is None else row
             if row < 0:
                 return False
@@ -87,7 +92,7 @@ class TrialPlacement(ExitStack):
             pass
         return self.is_complete
 
-    def place_anywhere(self) -> bool:
+    def fits(self) -> bool:
         """Like ``place_rest``, but for a caller that needs no nodes. For a single Pod, the users' scores are left out if possible."""
         user_code = self._user_code
         # The scheduler tries Reserve only on its best node. Pure scores can tell which that is, and leave no trace.
@@ -116,20 +121,43 @@ class TrialPlacement(ExitStack):
         allowed_rows = allowed_N.nonzero()[0]
         if len(allowed_rows) <= 1:
             return int(allowed_rows[0]) if len(allowed_rows) else -1
+        info = self.next_info
+        placer = self._engine.placers[info.facts.scheduler_name]
         # A whole cycle would call an extender's filter verb again, and offer it the nodes that the limits forbid.
         if self._engine.filters.has_extenders:
-            return self._engine.best_row_among(self.next_info, allowed_rows)
-        if self._user_code.has_stateful_scores and not self.next_info.nominated_node:  # the lines below may score twice
-            return self._engine.filters.choose_among(self.next_info, allowed_rows)
+            return placer.best_among(info, allowed_rows)
+        if self._user_code.has_stateful_scores and not info.nominated_node:  # the lines below may score twice
+            return placer.choose_among(info, allowed_rows)
         row = self._schedulers_row()
         if row >= 0 and allowed_N[row]:
             return row
-        return self._engine.best_row_among(self.next_info, allowed_rows)
+        return placer.best_among(info, allowed_rows)
 
     def _schedulers_row(self) -> int:
         """Return the node that the scheduler would choose for the next Pod without any limit; -1 if none fits."""
         node_name = self._engine.decide(self.next_info, brief=True).node_name  # ``brief`` omits why each node was rejected
         return self._engine.row_of(node_name) if node_name else -1
+
+
+def foretells_nodes(engine: SchedulingEngine, infos: Sequence[PodInfo]) -> bool:
+    """Return whether a dry run of these Pods calls every score, so that it chooses the nodes that the scheduler would."""
+    return len(infos) > 1 or not _user_code(engine, infos[0]).has_stateful_scores
+
+
+def are_filters_node_local(engine: SchedulingEngine, infos: Sequence[PodInfo]) -> bool:
+    """Return whether the filter plugins decide about each node by that node alone. A *feature* is affinity, a volume and so on."""
+    return not (_user_code(engine, infos[0]).has_cluster_filters or any(info.facts.features for info in infos))
+
+
+def are_filters_pure(engine: SchedulingEngine, info: PodInfo) -> bool:
+    """Return whether the filter plugins give a Pod the same answer in each dry run on the same cluster, so that it may be cached."""
+    return not _user_code(engine, info).has_stateful_filters
+
+
+def _user_code(engine: SchedulingEngine, info: PodInfo) -> UserCode:
+    """Return the users' code of a Pod's profile. As in ``engine.filters``, the first profile stands in for an unknown one."""
+    framework = engine.frameworks.get(info.facts.scheduler_name) or next(iter(engine.frameworks.values()))
+    return framework.user_code
 
 
 def _resized(values: Ints, count: int) -> Ints:
