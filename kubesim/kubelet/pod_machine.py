@@ -221,10 +221,9 @@ def _init_container_to_start(state: PodState, now_ns: int, calls: list[Call]) ->
             if not restart_rules.should_restart(container):
                 termination.complete(state, FAILED, now_ns, calls)
                 return ()
-        wake_ns = _wake_time(container, now_ns)
-        if not wake_ns:
+        if not _wake_time(container, now_ns):
             return (container.parsed.index,)
-        _set_timer(state, wake_ns, now_ns, calls)
+        _set_timer(state, [container], now_ns, calls)
         return ()
     state.initialized = True
     return ()
@@ -233,7 +232,7 @@ def _init_container_to_start(state: PodState, now_ns: int, calls: list[Call]) ->
 def _regular_containers_to_start(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
     """The regular and sidecar containers to start now. Terminates the Pod if all regular ones have finished for good."""
     due = []
-    earliest_ns = NEVER_NS
+    waiting = []
     has_unfinished = False
     for container in state.containers:
         parsed = container.parsed
@@ -242,17 +241,16 @@ def _regular_containers_to_start(state: PodState, now_ns: int, calls: list[Call]
         if container.status != RUNNING:
             if container.status == EXITED and not restart_rules.should_restart(container):
                 continue
-            wake_ns = _wake_time(container, now_ns)
-            if wake_ns:
-                earliest_ns = min(earliest_ns, wake_ns)
+            if _wake_time(container, now_ns):
+                waiting.append(container)
             else:
                 due.append(parsed.index)
         has_unfinished = has_unfinished or parsed.kind == APP
     if not has_unfinished:
         termination.complete(state, _phase_by_exit_codes(state), now_ns, calls)
         return ()
-    if earliest_ns < NEVER_NS:
-        _set_timer(state, earliest_ns, now_ns, calls)
+    if waiting:
+        _set_timer(state, waiting, now_ns, calls)
     return tuple(due)
 
 
@@ -261,9 +259,8 @@ def _ephemeral_containers_to_start(state: PodState, now_ns: int, calls: list[Cal
     due = []
     for container in state.containers:
         if container.parsed.kind == EPHEMERAL and container.status == WAITING and not container.attempt:
-            wake_ns = _wake_time(container, now_ns)
-            if wake_ns:
-                _set_timer(state, wake_ns, now_ns, calls)
+            if _wake_time(container, now_ns):
+                _set_timer(state, [container], now_ns, calls)
             else:
                 due.append(container.parsed.index)
     return due
@@ -280,17 +277,36 @@ def _wake_time(container: Container, now_ns: int) -> int:
     return history.show_backoff_ns if now_ns < history.show_backoff_ns < history.due_ns else history.due_ns
 
 
-def _set_timer(state: PodState, time_ns: int, now_ns: int, calls: list[Call]) -> None:
-    """Request a WAKE event at ``time_ns``, unless an earlier one is pending.
+def _set_timer(state: PodState, waiting: Sequence[Container], now_ns: int, calls: list[Call]) -> None:
+    """Request a WAKE event for the first of the ``waiting`` containers, unless an earlier one is pending.
 
-    At the maximum back-off the timer is a background timer, so that a cluster with a crash-looping Pod can still count as idle.
+    It is a background timer once all the Pod's back-offs have reached the maximum. So a cluster with a crash-looping Pod can count as
+    idle, however the loops of the containers interleave.
     """
+    time_ns = min(_wake_time(container, now_ns) for container in waiting)
     has_earlier_timer = now_ns < state.wake_ns <= time_ns
     if time_ns < NEVER_NS and not has_earlier_timer:
         state.wake_ns = time_ns
-        # Allow a margin, because part of the back-off has already passed: this timer is set one relist after the failure.
-        is_background = time_ns - now_ns >= BACKOFF_NS_MAX - 2 * RELIST_NS
-        calls.append((TIMER, time_ns, is_background))
+        is_awaited = any(_is_due_soon(each, now_ns) and not _shows_longest_backoff(each) for each in state.containers)
+        calls.append((TIMER, time_ns, not is_awaited))
+
+
+def _is_due_soon(container: Container, now_ns: int) -> bool:
+    """Whether a container waits, and for less than the maximum back-off. The margin is for the relist that follows a failure."""
+    return now_ns < _wake_time(container, now_ns) < now_ns + BACKOFF_NS_MAX - 2 * RELIST_NS
+
+
+def _shows_longest_backoff(container: Container) -> bool:
+    """Whether a waiting container's status shows a back-off that has reached the maximum."""
+    history = container.history
+    assert history is not None
+    backoff = {"CrashLoopBackOff": history.backoff, "ImagePullBackOff": history.pull_backoff}.get(history.reason)
+    return backoff is not None and backoff.delay_ns == BACKOFF_NS_MAX
+
+
+def _forget_timer(state: PodState) -> None:
+    """Call this when a container begins to wait. The pending timer may be a background timer, which must not stand for its own."""
+    state.wake_ns = 0
 
 
 def _phase_by_exit_codes(state: PodState) -> str:
@@ -352,6 +368,7 @@ def _record_start(state: PodState, result: StartResult, now_ns: int, calls: list
     container = state.containers[index]
     if error:
         _record_start_failure(container, result, now_ns)
+        _forget_timer(state)
         return False
     if container.history is not None:
         _record_restart(container, now_ns)
@@ -435,6 +452,7 @@ def _on_exit(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> N
         return
     due_ns = finished_ns if history.backoff is None or history.force_restart else history.backoff.due_ns(finished_ns)
     history.due_ns = due_ns
+    _forget_timer(state)
     backs_off = due_ns > now_ns + RELIST_NS and restart_rules.should_restart(container)
     history.show_backoff_ns = now_ns + RELIST_NS if backs_off else 0
     if state.parsed.may_restart_all and restart_rules.triggers_restart_all(container):
@@ -533,6 +551,7 @@ def _on_retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> 
     container = state.containers[index]
     if container.history is not None and container.status == WAITING and not state.terminating:
         container.history.due_ns = max(retry_ns, now_ns)
+        _forget_timer(state)
         _sync(state, now_ns, calls)
 
 
@@ -546,6 +565,10 @@ def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
             probing.begin_for_adopted(container, now_ns, calls)
         elif not container.ready and delay_ns is not None:
             calls.append((BECOME_READY, container.parsed.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
+    for container in state.containers:
+        # No attempt has failed here yet, so the next one may succeed, even after the maximum back-off.
+        if _is_due_soon(container, now_ns) and _shows_longest_backoff(container):
+            calls.append((TIMER, _wake_time(container, now_ns), not BACKGROUND))
     if state.parsed.active_deadline_ns is not None:
         state.deadline_ns = state.started_ns + state.parsed.active_deadline_ns
         calls.append((TIMER, max(state.deadline_ns, now_ns), BACKGROUND))
