@@ -108,7 +108,7 @@ class StatusWriter(PodContext):
     def _delete(self, call: Call) -> None:
         """Delete the Pod from the API once its final status is written. ``call``, the state machine's command, has no data for this."""
         self.is_delete_pending = True
-        if self.state.dirty or self.is_status_in_flight:
+        if not self._is_status_stored():
             return
         metadata = self.pod["metadata"]
         if metadata.get("deletionGracePeriodSeconds") == 0 and not metadata.get("finalizers"):
@@ -116,8 +116,12 @@ class StatusWriter(PodContext):
         else:
             self._send_delete()
 
+    def _is_status_stored(self) -> bool:
+        return not self.state.dirty and not self.is_status_in_flight
+
     def _send_delete(self) -> None:
-        if not self.node.connected:
+        """Send the delete, unless it is held back: then ``reconnect`` or the response to the status update sends it."""
+        if not self.node.connected or not self._is_status_stored():
             return
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
         self.node.link.send(Request("delete", "pods", self.namespace, self.name, options=options, user=self.node.user), self._on_deleted)
