@@ -21,6 +21,7 @@ from kubesim.types import Object
 
 # A Pod may go only to a phase of the same or a higher rank.
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 1, "Succeeded": 2, "Failed": 2}
+RESIZABLE = ("cpu", "memory")
 
 
 class Watchdog(WriteObserver):
@@ -254,7 +255,7 @@ def overcommitted(
     for pod in pods:
         # An extended resource that the Pod gets through a ResourceClaim takes nothing from the node's allocatable amounts.
         from_devices = resources_from_devices(pod)
-        for name, amount in requests(pod).items():
+        for name, amount in requests(_with_allocated_requests(pod)).items():
             is_unlisted = name not in allocatable and is_extended(name)
             if is_unlisted and (name in ignored or name.partition("/")[0] in ignored or is_excused(pod)):
                 continue
@@ -266,6 +267,34 @@ def overcommitted(
             return f"{name}: {amount / quantity.NANO} of {capacity / quantity.NANO}"
     ports = Counter(port for pod in pods for port in _host_ports(pod))
     return next((f"host port {port}" for port, count in ports.items() if count > 1), "")
+
+
+def _with_allocated_requests(pod: Object) -> Object:
+    """Return the Pod with the requests that it holds. Until the kubelet allocates a resize, the spec has only the desired ones."""
+    if not _may_await_resize(pod):
+        return pod
+    status = pod["status"]
+    reported = {each.get("name"): each for each in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))}
+
+    def as_allocated(container: Object) -> Object:
+        container_status = reported.get(container["name"])
+        if container_status is None:
+            return container
+        allocated = container_status.get("allocatedResources") or _container_requests(container_status)
+        fixed = {name: amount for name, amount in _container_requests(container).items() if name not in RESIZABLE}
+        resized = {name: amount for name, amount in allocated.items() if name in RESIZABLE}
+        return {**container, "resources": {"requests": fixed | resized}}
+
+    containers = {field: list(map(as_allocated, pod["spec"].get(field) or ())) for field in ("initContainers", "containers")}
+    return {**pod, "spec": pod["spec"] | containers}
+
+
+def _may_await_resize(pod: Object) -> bool:
+    """Whether the kubelet has put off a resize, or has not seen the latest spec of a Pod that it runs."""
+    status = pod.get("status") or {}
+    if any(each.get("type") == "PodResizePending" for each in status.get("conditions") or ()):
+        return True
+    return 0 < status.get("observedGeneration", 0) < meta.generation_of(pod)
 
 
 def _host_ports(pod: Object) -> Iterator[object]:

@@ -125,13 +125,21 @@ def _provisions_volumes(state: State, claim: Object) -> Problems:
 
 @Checks("csi-resizer", VOLUMES).final(rules.VOLUMES)
 def _expands_volumes(state: State, volume: Object) -> Problems:
-    """A bound volume is as large as its claim asks."""
+    """A bound volume is as large as its claim asks, or as the earlier expansion that no node can finish yet."""
     claim = _claim_of(state, volume)
     if claim is None or meta.phase_of(claim) != "Bound" or meta.is_terminating(claim):
         return
-    is_small = _size(volume, "spec", "capacity") < _size(claim, "spec", "resources", "requests")
+    size_field = ("status", "allocatedResources") if _awaits_mount(state, claim) else ("spec", "resources", "requests")
+    is_small = _size(volume, "spec", "capacity") < _size(claim, *size_field)
     if is_small and _is_plain_driver(state, field(volume, "spec", "csi", "driver", default="")):
         yield f"is smaller than {describe(claim)} asks"
+
+
+def _awaits_mount(state: State, claim: Object) -> bool:
+    """Whether an expansion waits for a node to grow the file system. As upstream, the next expansion begins only after that."""
+    resize_status = field(claim, "status", "allocatedResourceStatuses", "storage")
+    is_mounted = any(field(pod, "status", "podIP") and not is_terminal(pod) for pod in _users(state, claim))
+    return resize_status in ("NodeResizePending", "NodeResizeInProgress") and not is_mounted
 
 
 def _is_protected(obj: Object) -> bool:
