@@ -87,6 +87,7 @@ nav:
   - reference/faults.md
   - reference/explore.md
   - reference/rules.md
+  - reference/programs.md
   - reference/file-formats.md
   - reference/trace-formats.md
   - reference/calls.md

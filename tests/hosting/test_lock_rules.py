@@ -19,4 +19,4 @@ def test_each_row_has_its_outcome_in_a_new_process():
 
 
 def test_the_manual_has_the_same_table():
-    assert table_in((ROOT / "docs/reference/limits.md").read_text()) == table_in(locks.__doc__)
+    assert table_in((ROOT / "docs/reference/programs.md").read_text()) == table_in(locks.__doc__)
