@@ -95,6 +95,27 @@ class LowAverage(ScalarPlugin):
         return "node(s) were busy" if mean(self.samples) > 100 else None
 
 
+@pytest.mark.parametrize("declared", ["NodeMetrics", "nodes.metrics.k8s.io"])
+@pytest.mark.parametrize("key", ["NodeMetrics", "nodes.metrics.k8s.io"])
+def test_observers_are_found_by_each_name_of_a_resource(declared, key):
+    seen = []
+
+    class Observing(ScalarPlugin):
+        watched_api_resources = (declared,)
+
+        def __init__(self, arguments, handle):
+            super().__init__(arguments, handle)
+            self.objects.observers[key].append(lambda old, new: seen.append("by item"))
+            self.objects.observers.setdefault(key, []).append(lambda old, new: seen.append("by setdefault"))
+
+        def filter_node(self, pod, node):
+            return None
+
+    engine = SchedulingEngine(scheduler_plugins=[Observing])
+    engine.set_object("NodeMetrics", {"metadata": {"name": "a"}, "usage": {"cpu": "3"}})
+    assert seen == ["by item", "by setdefault"]
+
+
 class AwaitsLowAverage(LowAverage):
     def filter_node(self, pod, node):
         reason = super().filter_node(pod, node)

@@ -11,7 +11,7 @@ that watches that CRD, and the built-in resource to all other plugins.
 """
 
 import warnings
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping, MutableMapping
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -20,7 +20,7 @@ from kubesim.api.release import Release
 from kubesim.api.resource_metrics import METRICS_KINDS, is_idle, metrics_resource
 from kubesim.scheduler.framework.contract import UNSIGNABLE, ClusterEvent, Handle, Hint, Plugin, always
 from kubesim.scheduler.state import RESOURCES, Objects, PodInfo
-from kubesim.scheduler.state.objects import NO_OBJECTS
+from kubesim.scheduler.state.objects import NO_OBJECTS, Observer
 from kubesim.types import Object
 
 ATTRIBUTE = "watched_api_resources"
@@ -87,6 +87,29 @@ def _resolve(name: str, release: Release) -> WatchedResource:
     return WatchedResource(name, kind.resource, kind.plural if kind.plural in RESOURCES else kind.resource)
 
 
+class ObserversByName(MutableMapping[str, list[Observer]]):
+    """The scheduler's observers of each resource, under any of a plugin's names for it."""
+
+    def __init__(self, observers: dict[str, list[Observer]], stored_names: Mapping[str, str]) -> None:
+        self._observers = observers
+        self._stored_names = stored_names
+
+    def __getitem__(self, name: str) -> list[Observer]:
+        return self._observers[self._stored_names.get(name, name)]
+
+    def __setitem__(self, name: str, observers: list[Observer]) -> None:
+        self._observers[self._stored_names.get(name, name)] = observers
+
+    def __delitem__(self, name: str) -> None:
+        del self._observers[self._stored_names.get(name, name)]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._observers)
+
+    def __len__(self) -> int:
+        return len(self._observers)
+
+
 class PluginObjects(Objects):
     """A plugin's ``self.objects``. It knows the plugin's names for resources, and warns if the plugin reads one that nobody watches.
 
@@ -149,6 +172,11 @@ class PluginObjects(Objects):
     def version(self, resource: str) -> int:
         """Return a number that grows with each change of the resource."""
         return super().version(self._stored_name(resource))
+
+    @property
+    def observers(self) -> ObserversByName:  # type: ignore[override]
+        """For each watched resource, a list of the functions that get the old and the new state of each changed object."""
+        return ObserversByName(self.__dict__["observers"], self._stored_names)
 
     def _stored_name(self, name: str) -> str:
         if name not in self._stored_names:

@@ -36,6 +36,7 @@ CLUSTER_SCOPED = frozenset((
 ))  # fmt: skip
 SELECTOR_PARSERS: dict[str, Callable[[Any], Selector]] = {"services": from_labels, "poddisruptionbudgets": from_object}
 NAMESPACE_LABEL = "kubernetes.io/metadata.name"
+Observer = Callable[[Object | None, Object | None], None]  # called with (old, new)
 
 
 def claims_key(claims: Iterable[Object]) -> str:
@@ -56,7 +57,7 @@ class Objects:
         self._ranks: dict[tuple[str, str], int] = {}  # (resource, key) -> the object's position in the order of addition
         self._added_count = 0
         self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, then by grouping function
-        self.observers: dict[str, list[Callable[[Object | None, Object | None], None]]] = {}  # by resource; called with (old, new)
+        self.observers: dict[str, list[Observer]] = {}  # by resource
         # The Pod selectors of Services and PodDisruptionBudgets, by resource and object key.
         self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTOR_PARSERS}
         self.signature_version = 0  # grows when a Pod's signature may have changed
