@@ -1,4 +1,4 @@
-"""A plugin gets the arguments of its ``pluginConfig`` only if the configuration enables it. Otherwise each command says so."""
+"""A plugin gets the arguments of its ``pluginConfig`` whether the configuration enables it, or a command does."""
 
 import json
 
@@ -13,32 +13,55 @@ from kubesim.scheduler import ScalarPlugin
 
 class Bonus(ScalarPlugin):
     def score_node(self, pod, node):
-        return self.arguments.get("points", 0)
+        with open(__file__ + ".log", "a") as log:
+            print(self.arguments.get("points"), file=log)
+        return 0
 """
+COMPARE = "compare jobs.csv --nodes=2 --seeds=1 --workers=1"
 COMMANDS = [
     "run --pods=1 --nodes=2",
     "replay jobs.csv --nodes=2",
-    "compare jobs.csv --nodes=2 --seeds=1 --workers=1",
+    COMPARE,
     "bench scheduling SchedulingBasic/500Nodes --scale=0.01",
 ]
+
+
+def write_config(path, points, is_enabled):
+    profile = {"pluginConfig": [{"name": "Bonus", "args": {"points": points}}]}
+    if is_enabled:
+        profile["plugins"] = {"multiPoint": {"enabled": [{"name": "Bonus"}]}}
+    config = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "profiles": [profile]}
+    path.write_text(json.dumps(config))
+
+
+@pytest.fixture
+def points_seen(tmp_path, monkeypatch):
+    """A function that runs a command with the plugin, and returns the values of its argument."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "bonus.py").write_text(PLUGIN_FILE)
+    (tmp_path / "jobs.csv").write_text("arrival,duration,cpu\n0,10,1\n")
+
+    def run(command):
+        assert main([*command.split(), "--plugin=bonus.py:Bonus", "--json"]) == 0
+        return set((tmp_path / "bonus.py.log").read_text().split())
+
+    return run
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_enabled", [False, True])
 @pytest.mark.parametrize("command", COMMANDS)
-def test_lost_arguments_are_named_in_the_answer(command, is_enabled, tmp_path, monkeypatch, capsys):
-    profile = {"pluginConfig": [{"name": "Bonus", "args": {"points": 5}}]}
-    if is_enabled:
-        profile["plugins"] = {"multiPoint": {"enabled": [{"name": "Bonus"}]}}
-    config = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "profiles": [profile]}
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "config.json").write_text(json.dumps(config))
-    (tmp_path / "bonus.py").write_text(PLUGIN_FILE)
-    (tmp_path / "jobs.csv").write_text("arrival,duration,cpu\n0,10,1\n")
+def test_each_command_passes_the_arguments(command, is_enabled, tmp_path, points_seen):
+    write_config(tmp_path / "config.json", 5, is_enabled)
+    assert points_seen(f"{command} --scheduler-config=config.json") == {"5"}
 
-    assert main([*command.split(), "--plugin=bonus.py:Bonus", "--scheduler-config=config.json", "--json"]) == 0
-    for output in capsys.readouterr():
-        assert ("plugin Bonus: runs without its args" in output) == (not is_enabled)
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("enables_first", "expected"), [(False, {"1", "2"}), (True, {"1"})])
+def test_compare_adds_a_plugin_to_configurations_only_if_none_enables_it(enables_first, expected, tmp_path, points_seen):
+    write_config(tmp_path / "first.json", 1, enables_first)
+    write_config(tmp_path / "second.json", 2, is_enabled=False)
+    assert points_seen(f"{COMPARE} --scheduler-config=first.json --scheduler-config=second.json") == expected
 
 
 def test_the_arguments_of_a_disabled_plugin_do_not_make_profiles_differ():

@@ -98,9 +98,9 @@ def _profile(profile: ReadOnlyObject, plugin_classes: PluginClasses, ignored: Se
     names.update(dict.fromkeys(name for enabled in points.values() for name in enabled))
     implemented_names = [name for name in names if name not in NO_OP_PLUGINS]
     enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in implemented_names)
-    unused_arguments_of = tuple(name for name in arguments if arguments[name] and name not in names)
+    unused = {name: values for name, values in arguments.items() if values and name not in names}
     scheduler_name = profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME
-    return Profile(scheduler_name, enabled, points, profile.get("percentageOfNodesToScore"), unused_arguments_of)
+    return Profile(scheduler_name, enabled, points, profile.get("percentageOfNodesToScore"), tuple(unused), unused)
 
 
 def _plugins_by_point(

@@ -65,6 +65,7 @@ class Profile:
         points: Maps an extension point, such as "filter", to its plugins' names, where they differ from ``plugins``.
         percentage: This profile's ``percentageOfNodesToScore``; None means ``SchedulerConfig.percentage``.
         unused_arguments_of: The plugins for which the configuration has arguments, although it does not enable them in this profile.
+        unused_arguments: Those arguments, by plugin. A plugin that ``--plugin``, ``replay`` or ``compare`` adds to the profile gets them.
     """
 
     scheduler_name: str = DEFAULT_SCHEDULER_NAME
@@ -72,6 +73,7 @@ class Profile:
     points: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     percentage: int | None = None
     unused_arguments_of: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    unused_arguments: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False, compare=False)
 
     __setstate__ = restore_fields
 

@@ -89,7 +89,6 @@ def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]],
     warnings += [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
     warnings += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in never_called_warnings(plugin)]
     warnings += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in declaration_warnings(plugin, config.release)]
-    warnings += _lost_argument_warnings(config)
     warnings += _unknown_resource_warnings(config)
     with_arguments = {plugin.name for profile in config.profiles for plugin in profile.plugins if plugin.arguments}
     taking_none = registry().keys() - ARGUMENTS - {plugin.name for plugin in plugins}  # upstream ignores their arguments without a word
@@ -98,13 +97,6 @@ def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]],
         text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
         warnings.append(Problem("extender_transport", text))
     return warnings
-
-
-def _lost_argument_warnings(config: SchedulerConfig) -> list[Problem]:
-    """Return a warning for each plugin that ``with_plugin`` has added to a profile whose ``pluginConfig`` had arguments for it."""
-    names = [plugin.name for profile in config.profiles for plugin in profile.plugins if plugin.name in profile.unused_arguments_of]
-    text = "runs without its args, because the scheduler configuration does not enable it; add it to plugins.multiPoint.enabled"
-    return [Problem(f"plugin {name}", text) for name in dict.fromkeys(names)]
 
 
 def _unknown_resource_warnings(config: SchedulerConfig) -> Iterator[Problem]:
@@ -140,5 +132,6 @@ def _with_plugin(profile: Profile, plugin: type[Plugin]) -> Profile:
         others = [name for name in points.get(point, names) if name != plugin.name]
         # At queueSort and bind the first plugin wins, so the new one goes first.
         points[point] = (plugin.name, *others) if point in ("queueSort", "bind") else (*others, plugin.name)
-    added = () if plugin.name in names else (PluginConfig(plugin.name, plugin.weight),)
+    arguments = profile.unused_arguments.get(plugin.name, {})
+    added = () if plugin.name in names else (PluginConfig(plugin.name, plugin.weight, arguments),)
     return replace(profile, plugins=(*profile.plugins, *added), points=points)
