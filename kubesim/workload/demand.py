@@ -14,7 +14,7 @@ from kubesim.api import quantity
 from kubesim.callables import check_sync_function
 from kubesim.kernel.time import SECOND
 from kubesim.workload.amounts import Function, StepSeries, read_amount
-from kubesim.workload.demand_columns import KNOWN_HEADERS, RESOURCES, classify, names_time, resource_of, unit_of
+from kubesim.workload.demand_columns import KNOWN_HEADERS, RESOURCES, classify, names_time, resource_of, unit_in_column, unit_of
 from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, EPOCH_MIN_NS, cell_rows, is_time_of_day, read_times_ns, unit_in
 from kubesim.workload.traces.cells import BYTE_UNITS, EXPECTED_UNIT, UNITLESS_MEMORY_BYTES_MIN
@@ -178,6 +178,8 @@ def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
     """Parse a column of amounts. An empty cell gives None, which means that the previous value still applies."""
     title = grid.header[column]
     unit = unit_of(title, metric)  # "" if the header says cores or bytes, and None if it names no unit
+    if unit is None:
+        unit = unit_in_column(grid, metric)
     rows = list(cell_rows(grid, title, grid.columns[column].texts()))
     if unit == "%":
         raise rows[0].error(CELL, f"{'cores' if metric == 'cpu' else 'bytes'} of the whole workload: a percentage does not say of what")

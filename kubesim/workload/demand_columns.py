@@ -24,6 +24,9 @@ TIME_COLUMNS = ("time", "timestamp", "seconds", "date", "datetime", "t", "ds")
 LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")
 ROW_NUMBER_COLUMNS = ("", "unnamed0", "index", "level0", "id", "row", "no")  # ignored if they count the rows
 CPU_UNITS = {"m": "m", "milli": "m", "millicores": "m", "millicpu": "m", "mcpu": "m", "mcores": "m", "nanocores": "n", "cores": ""}
+# CloudWatch's units of size, as the suffixes of a quantity.
+CLOUDWATCH_BYTES = {"Bytes": "", "Kilobytes": "k", "Megabytes": "M", "Gigabytes": "G", "Terabytes": "T"}
+_CLOUDWATCH_DATA = re.compile(r"((Kilo|Mega|Giga|Tera)b|B)(ytes|its)(/Second)?")  # any size or rate of data
 # The key of each header that job traces know -> the field and the unit that it stands for.
 _TRACE_COLUMNS = {header_key(title): column for title, column in {**PODS.fallbacks, **PODS.columns}.items() if column}
 # In a trace these are requests and times. Here they more often count the machines' cores or the jobs, so any other column is preferred.
@@ -176,6 +179,24 @@ def unit_of(title: str, metric: str) -> str | None:
     column = _TRACE_COLUMNS.get(header_key(title))
     words = [column.unit] if column is not None and column.field == metric and column.unit else _words(title)
     return next((unit for word in reversed(words) if (unit := _unit_of_word(word, metric)) is not None), None)
+
+
+def unit_in_column(grid: Grid, metric: str) -> str | None:
+    """Like ``unit_of``, for the column "Unit" of CloudWatch. Raises ValueError for a size or a rate that cannot be this metric's."""
+    keys = [header_key(title) for title in grid.header]
+    if metric not in RESOURCES or "unit" not in keys:
+        return None
+    # The column must be a label, and must describe the only values.
+    if not _is_label_or_row_number("unit", grid, keys.index("unit")) or len(classify(grid, grid.header).metrics) > 1:
+        return None
+    name = grid.columns[keys.index("unit")][0]
+    if name == "Percent":
+        return "%"
+    if metric == "memory" and name in CLOUDWATCH_BYTES:
+        return CLOUDWATCH_BYTES[name]
+    if _CLOUDWATCH_DATA.fullmatch(name):
+        raise ValueError(f"{grid.source}: the unit is {name}; expected {'cores' if metric == 'cpu' else 'bytes'}, or a custom metric")
+    return None
 
 
 def _unit_of_word(word: str, metric: str) -> str | None:

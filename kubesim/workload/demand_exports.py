@@ -1,8 +1,13 @@
 """Convert the JSON time series that Prometheus and CloudWatch export into table columns, for use as the load on a workload."""
 
+import re
 from typing import Any
 
 EXPECTED = "a list of rows, columns by name, or the answer of a Prometheus range query or of CloudWatch"
+# ``get-metric-data`` gives no unit. Its default label is the metric's name, perhaps after the dimensions. These names are percentages
+# in EC2, ECS, Container Insights and the CloudWatch agent.
+_PERCENTAGE = re.compile(r"(cpu|memory)_?(utilization|reservation|reserved_capacity)|mem_\w+_percent|cpu_usage_(active|idle|user|system)")
+_CONVERTED = re.compile(r"cores|vcpu|bytes|\*")  # the label of an expression that has made an amount of a percentage
 
 
 def columns_of(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
@@ -19,13 +24,20 @@ def _columns(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
         return {"time": [sample[0] for sample in samples], "value": [sample[1] for sample in samples]}
     if "MetricDataResults" in document:  # aws cloudwatch get-metric-data
         series = _single_series(document["MetricDataResults"], source)
-        return {"time": list(series["Timestamps"]), "value": list(series["Values"])}
+        columns = {"time": list(series["Timestamps"]), "value": list(series["Values"])}
+        if _is_percentage(str(series.get("Label"))):
+            columns["Unit"] = ["Percent"] * len(columns["time"])  # as ``get-metric-statistics`` has it
+        return columns
     if "Datapoints" in document:  # aws cloudwatch get-metric-statistics
         points = document["Datapoints"]
         return {name: [point[name] for point in points] for name in points[0]}
     if not all(isinstance(column, list) for column in document.values()):
         raise TypeError  # ``columns_of`` turns this into a ValueError with a message
     return document
+
+
+def _is_percentage(label: str) -> bool:
+    return bool(_PERCENTAGE.search(label.lower())) and not _CONVERTED.search(label.lower())
 
 
 def _single_series(series: list[Any], source: str) -> Any:

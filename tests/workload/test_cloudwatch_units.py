@@ -1,0 +1,62 @@
+"""CloudWatch's unit applies to a demand of CPU or memory. A custom metric keeps its numbers."""
+
+import json
+
+import pytest
+
+from kubesim.workload.demand import read_demand
+
+TIME = "2026-03-01T23:00:00Z"
+
+
+def statistics(unit):
+    return json.dumps({"Label": "Load", "Datapoints": [{"Timestamp": TIME, "Average": 45, "Unit": unit}]})
+
+
+def data(label):
+    return json.dumps({"MetricDataResults": [{"Id": "m1", "Label": label, "Timestamps": [TIME], "Values": [45]}]})
+
+
+@pytest.fixture
+def value_of(tmp_path):
+    def read(metric, text):
+        (tmp_path / "load").write_text(text)
+        [value] = read_demand(metric, tmp_path / "load").values
+        return value
+
+    return read
+
+
+@pytest.mark.parametrize(("unit", "expected"), [("Bytes", 45), ("Kilobytes", 45e3), ("Megabytes", 45e6), ("Gigabytes", 45e9)])
+def test_memory_has_the_unit_of_the_file(unit, expected, value_of):
+    assert value_of("memory", statistics(unit)) == expected
+    assert value_of("memory", f"Timestamp,Average,Unit\n{TIME},45,{unit}\n") == expected
+
+
+@pytest.mark.parametrize("metric", ["cpu", "memory"])
+@pytest.mark.parametrize(
+    "text", [statistics("Percent"), *map(data, ["CPUUtilization", "web MemoryUtilization", "pod_cpu_utilization", "mem_used_percent"])]
+)
+def test_a_percentage_is_no_amount_of_a_resource(metric, text, value_of):
+    with pytest.raises(ValueError, match="a percentage does not say of what"):
+        value_of(metric, text)
+
+
+@pytest.mark.parametrize(("metric", "unit"), [("cpu", "Megabytes"), ("memory", "Kilobits"), ("memory", "Bytes/Second")])
+def test_a_unit_of_something_else_is_refused(metric, unit, value_of):
+    with pytest.raises(ValueError, match=f"the unit is {unit}; expected"):
+        value_of(metric, statistics(unit))
+
+
+@pytest.mark.parametrize("text", [statistics("Percent"), statistics("Kilobytes"), data("CPUUtilization")])
+def test_a_custom_metric_keeps_its_numbers(text, value_of):
+    assert value_of("busy", text) == 45
+
+
+@pytest.mark.parametrize(
+    "text",
+    [statistics("None"), data("m1"), data("CPUUtilization in cores"), "time,cpu,busy,unit\n0,45,80,Percent\n"],
+    ids=["no unit", "an unknown label", "a converted percentage", "the unit of another column"],
+)
+def test_other_numbers_are_cores(text, value_of):
+    assert value_of("cpu", text) == 45
