@@ -103,7 +103,7 @@ class Pipeline:
     ) -> None:
         kernel = storage.kernel
         self.storage = storage
-        self._release = release
+        self.release = release
         self._gated_fields = gated_fields(release)
         self.fields = FieldTracker(storage.now_text, track_fields)
         self.admission = AdmissionChain(plugins, storage)
@@ -216,7 +216,7 @@ class Pipeline:
                 check_pod_count(write.resource.name, obj, write.old)
             if "warnings" in write.request.options:
                 warn(write.resource, write.request, obj, write.old)
-                if self._release.is_inferred and write.old is None:
+                if self.release.is_inferred and write.old is None:
                     self._warn_if_refused_upstream(write)
             if write.request.options.get("requestVersion") == "events.k8s.io/v1" and (errors := strict_errors(obj, write.old)):
                 raise invalid("Event", write.name, errors, "events.k8s.io")
@@ -232,11 +232,11 @@ class Pipeline:
 
     def _warn_if_refused_upstream(self, write: Attributes) -> None:
         """Warn of a new object that is accepted only because the version was inferred."""
-        kind = kinds_of(replace(self._release, is_inferred=False)).get(write.resource.name)
+        kind = kinds_of(replace(self.release, is_inferred=False)).get(write.resource.name)
         if kind is None and not write.resource.kind.is_custom:
-            write.request.warn(f"{self._release} does not serve this kind")
+            write.request.warn(f"{self.release} does not serve this kind")
         for error in create_errors(kind, write.obj) if kind else ():
-            write.request.warn(f"{self._release} refuses {error.field}: {error.message}")
+            write.request.warn(f"{self.release} refuses {error.field}: {error.message}")
 
     def _insert(self, write: Attributes) -> Generator[Any, Any, Object | None]:
         """Commit a new object; None if its name is taken."""

@@ -8,6 +8,7 @@ import math
 from collections.abc import Callable
 
 from kubesim.api import quantity
+from kubesim.api.resizes import WHOLE_POD, ResourcesByName, amount_in
 from kubesim.api.resource_metrics import SAMPLE_NS
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import SECOND
@@ -35,7 +36,7 @@ class Demand:
         on_change: Called when the value or the serving Pods have changed.
     """
 
-    def __init__(self, kernel: Kernel, group: Group, metric: str, is_recorded: bool) -> None:
+    def __init__(self, kernel: Kernel, group: Group, metric: str, is_recorded: bool, applied: Callable[[Object], ResourcesByName]) -> None:
         self.group, self.metric = group, metric
         self.value = 0.0
         self.container = ""
@@ -43,6 +44,7 @@ class Demand:
         self.log = DemandLog() if is_recorded else None
         self.on_change: list[Callable[[], object]] = []
         self._kernel = kernel
+        self._applied = applied  # returns the resources that are in effect for a Pod
         self._replica_capacity: float | None = None  # the configured load that one Pod can serve
         self._capacities: dict[str, int] = {}  # in thousandths, by uid; only serving Pods whose capacity is limited
         self._capacity = 0  # the total capacity of all serving Pods: the sum of ``_capacities``
@@ -104,6 +106,12 @@ class Demand:
         except ValueError as error:
             raise ValueError(f"the demand for {self.metric} at {offset_ns / SECOND:g} s is {result!r}; {error}") from None
 
+    def refresh_capacity(self, uid: str) -> None:
+        """Read the capacity of a Pod again, since a resize may have been applied."""
+        pod = self.pods.get(uid)
+        if pod is not None and self._capacity_of(pod) != self._capacities.get(uid):
+            self._on_pod(pod, serves=True)
+
     def _on_pod(self, pod: Object, serves: bool) -> None:
         self._update_pod(pod, serves)
         self._log_and_notify()
@@ -119,12 +127,18 @@ class Demand:
                 self._capacity += capacity
 
     def _capacity_of(self, pod: Object) -> int | None:
-        """Return a Pod's capacity in thousandths: the configured value, else its limit, else its request. None means unlimited."""
+        """Return a Pod's capacity in thousandths: the configured value, else its limit, else its request. None means unlimited.
+
+        A container without a limit or a request has that of its Pod.
+        """
         if self._replica_capacity is not None:
             return round(self._replica_capacity * 1000)
-        resources = container_of(pod, self.container).get("resources") or {}
-        amount = (resources.get("limits") or {}).get(self.metric) or (resources.get("requests") or {}).get(self.metric)
-        return None if amount is None else quantity.milli_value(quantity.as_text(amount))
+        applied = self._applied(pod)
+        container = container_of(pod, self.container)["name"]
+        for section in ("limits", "requests"):
+            if amount := amount_in(applied, container, section, self.metric) or amount_in(applied, WHOLE_POD, section, self.metric):
+                return quantity.milli_value(amount)
+        return None
 
     def _log_and_notify(self) -> None:
         if self.log is not None:

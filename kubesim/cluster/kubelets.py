@@ -26,4 +26,5 @@ def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets
     kubelets = Kubelets(kernel, link, settings, factory)
     kubelets.reachability_listeners.append(csi.on_reachability)
     kubelets.existing_images = config.images or ()
+    kubelets.resizes_pod_resources = config.release.allows("InPlacePodLevelResourcesVerticalScaling")
     return kubelets

@@ -9,17 +9,18 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from kubesim.api import quantity
+from kubesim.api.resizes import WHOLE_POD, ResourcesByName, amount_in, resources_by_name
+from kubesim.api.resources import CPU
 from kubesim.cluster.demand import Demand, container_of
 from kubesim.controllers.horizontal_pod_autoscaler import HorizontalController
 from kubesim.controllers.horizontal_pod_autoscaler.usage import UNLIMITED, Sample, Usage, in_thousandths
 from kubesim.controllers.runner import ControllerManager
 from kubesim.kernel.wake import Wakeup
-from kubesim.kubelet.eviction.limits import limit_of
 from kubesim.kubelet.eviction.usage import MEMORY
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.pod_state import RUNNING, Container
 from kubesim.kubelet.pod_worker import PodWorker
-from kubesim.kubelet.worker.running import usage_curves
+from kubesim.kubelet.worker.usage import usage_curves
 from kubesim.observe.replicas import Group, Key, workload_of
 from kubesim.types import Object
 
@@ -35,7 +36,7 @@ class KubeletUsage(Usage):
         self._read_totals: set[tuple[str, str]] = set()  # the arguments with which it has been called
         self._varying: dict[str, dict[Demand, None]] = {}  # by namespace; a time series stays listed for a while after its end
         self._kubelets = kubelets
-        kubelets.behaviour_listeners.append(self.changed)
+        kubelets.usage_listeners.append(self._on_usage_changed)
         kubelets.reachability_listeners.append(self._on_reachability)
 
     def connect(self, manager: ControllerManager) -> None:
@@ -47,6 +48,12 @@ class KubeletUsage(Usage):
     def is_reachable(self, node: str) -> bool:
         """Whether a metrics server can reach a node. One without a simulated kubelet has no faults."""
         return node not in self._kubelets.nodes or self._kubelets.is_reachable(node)
+
+    def _on_usage_changed(self, pod: Object) -> None:
+        for metric in (CPU, MEMORY):  # no other resource can be resized
+            if (demand := self._demand_on(pod, metric)) is not None:
+                demand.refresh_capacity(pod["metadata"]["uid"])
+        self.changed(pod)
 
     def _on_reachability(self, node: str) -> None:
         """Report a usage change for every Pod of a node that has become reachable or unreachable."""
@@ -62,7 +69,7 @@ class KubeletUsage(Usage):
         ``group`` is the object that tracks the workload's replicas. A new demand keeps its history only if ``is_recorded``.
         """
         if (group.key, metric) not in self.demands:
-            demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric, is_recorded)
+            demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric, is_recorded, self._applied_resources)
             namespace, kind, name = group.key
             self._workloads.add(group.key)
             self._totals.setdefault((namespace, metric), {})[kind, name] = demand.total
@@ -102,6 +109,11 @@ class KubeletUsage(Usage):
             return None
         return kubelet.workers.get(uid) or kubelet.mirrors.get(uid)
 
+    def _applied_resources(self, pod: Object) -> ResourcesByName:
+        """Return the resources with which a Pod runs. Its spec may have those of a resize that is still under way."""
+        worker = self._pod_worker(pod)
+        return resources_by_name(pod["spec"]) if worker is None else worker.state.parsed.applied
+
     def _demand_on(self, pod: Object, metric: str) -> Demand | None:
         workload = workload_of(pod) if self.demands else None
         return None if workload is None else self.demands.get((workload, metric))
@@ -115,7 +127,7 @@ class KubeletUsage(Usage):
     def cpu_and_memory(self, pod: Object, now_ns: int) -> Mapping[str, tuple[int, int]]:
         """Return the values of ``samples`` for cpu and memory, in one pass. A plugin that watches the usage needs them every 15 s."""
         worker = self._pod_worker(pod)
-        if worker is None or (self.demands and self.has_demand(pod)):
+        if worker is None or "resources" in pod["spec"] or (self.demands and self.has_demand(pod)):
             return super().cpu_and_memory(pod, now_ns)
         used = {}
         for container in self._measurable_containers(worker):
@@ -139,12 +151,32 @@ class KubeletUsage(Usage):
                 if curve := usage_curves(worker, each.parsed.name).get(metric):
                     by_container[each.parsed.name] = Sample(in_thousandths(metric, curve.at(now_ns - each.started_ns)))
             is_measured = bool(running)
+        if metric == CPU and "resources" in pod["spec"]:
+            by_container = _throttled(by_container, _limit(self._applied_resources(pod), WHOLE_POD, CPU))
         if demand is not None and is_measured:
-            container = container_of(pod, demand.container)
-            base_sample = by_container.setdefault(container["name"], Sample(0))
+            name = container_of(pod, demand.container)["name"]
+            by_container.setdefault(name, Sample(0))
             if pod["metadata"]["uid"] in demand.pods:
-                by_container[container["name"]] = _with_share(base_sample, demand, container, worker)
+                by_container[name] = self._with_share(pod, by_container, name, demand)
         return by_container
+
+    def _with_share(self, pod: Object, by_container: Mapping[str, Sample], name: str, demand: Demand) -> Sample:
+        """Return the sample of the container ``name`` with its share of the demand.
+
+        A ``Sample`` is a fixed base, a function that returns the current share, and a limit on their sum. Usage other than memory is capped
+        at the container's limit, and at what the other containers leave of the Pod's.
+        """
+        base = by_container[name].base
+        if demand.metric == MEMORY:
+            worker = self._pod_worker(pod)
+            earlier_share = 0 if worker is None else 1000 * worker.traffic_memory_bytes(name)  # the kubelet's curve includes it
+            return Sample(base - earlier_share, demand.share)
+        applied = self._applied_resources(pod)
+        limit = _limit(applied, name, demand.metric)
+        if applied[WHOLE_POD]:
+            used_by_others = sum(sample.base for sample in by_container.values()) - base
+            limit = min(limit, _limit(applied, WHOLE_POD, demand.metric) - used_by_others)
+        return Sample(base, demand.share, limit)
 
     def base_usage_will_change(self, pod: Object, now_ns: int) -> bool:
         """Return whether one of a Pod's usage curves changes after ``now_ns``."""
@@ -172,14 +204,15 @@ class KubeletUsage(Usage):
         return bool(varying)
 
 
-def _with_share(sample: Sample, demand: Demand, container: Object, worker: PodWorker | None) -> Sample:
-    """Add a container's share of the demand to its sample. Usage other than memory is capped at the container's limit.
+def _limit(resources: ResourcesByName, name: str, metric: str) -> int:
+    """Return the limit of a container or of ``WHOLE_POD`` in milli-units."""
+    limit = amount_in(resources, name, "limits", metric)
+    return quantity.milli_value(limit) if limit else UNLIMITED
 
-    The kubelet's memory curve already includes an earlier share (``traffic_memory_bytes``), which is subtracted here. A ``Sample`` is a
-    fixed base, a function that returns the current share, and a limit on their sum.
-    """
-    if demand.metric == MEMORY:
-        earlier_share = 0 if worker is None else 1000 * worker.traffic_memory_bytes(container["name"])
-        return Sample(sample.base - earlier_share, demand.share)
-    limit = limit_of(container, demand.metric)
-    return Sample(sample.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)
+
+def _throttled(by_container: dict[str, Sample], pod_limit: int) -> dict[str, Sample]:
+    """Scale the containers' own CPU usage down in proportion, if their sum is above the Pod's limit."""
+    total = sum(sample.base for sample in by_container.values())
+    if total <= pod_limit:
+        return by_container
+    return {name: Sample(sample.base * pod_limit // total) for name, sample in by_container.items()}

@@ -13,7 +13,7 @@ from typing import Any
 
 from kubesim.api.meta import uid_of, with_annotations
 from kubesim.api.resizes import effective_pod_spec
-from kubesim.kubelet import recovery
+from kubesim.kubelet import recovery, resizing
 from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.node_conditions import has_unknown_readiness, reported_pressure
@@ -79,7 +79,13 @@ class AdoptingAgent(NodeAgent):
     def _adopt_pod(self, pod: Object, is_frozen: bool) -> PodWorker:
         """Create a Pod's worker, restore its state from the Pod's status, and reserve its resources and IP address."""
         workers = self.workers
-        parsed = self.kubelets.spec_cache.of(pod["spec"])
+        specs = self.kubelets.spec_cache
+        resumes_resize = self._is_simulated and not is_frozen
+        if resumes_resize:
+            parsed, allocated = resizing.reported_specs(pod, specs)
+        else:  # the Pod occupies the resources that its status reports, and a resize waits until its spec changes again
+            parsed = specs.of(pod["spec"])
+            allocated = specs.of(effective_pod_spec(pod, counts_spec=False))
         worker: PodWorker
         if is_mirror(pod):
             source = _static_source(pod)
@@ -92,9 +98,10 @@ class AdoptingAgent(NodeAgent):
             worker = PodWorker(self, pod, parsed, behaviour)
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
-        # The Pod occupies the resources that its status reports. A resize in its spec has not been admitted yet.
-        worker.allocated = self.kubelets.spec_cache.of(effective_pod_spec(pod, counts_spec=False))
-        self.resources.allocate(worker.allocated)
+        worker.allocated = allocated
+        self.resources.allocate(allocated)
+        if resumes_resize:
+            resizing.adopt_conditions(worker)
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
             if container.attempt:  # it has been started before, so its image is on the node
@@ -132,7 +139,7 @@ class AdoptingAgent(NodeAgent):
                     plugin.adopt(pod, volume, self.name)
 
     def _resume(self, worker: PodWorker) -> None:
-        """Set the timers that the previous kubelet would have had: exits, probes, back-offs and termination."""
+        """Set the timers that the previous kubelet would have had: exits, probes, back-offs, resizes and termination."""
         if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static and self.alive:
             worker.handle((UPDATE, worker.pod, worker.state.parsed))
         elif self.alive:
@@ -141,6 +148,8 @@ class AdoptingAgent(NodeAgent):
                 if each.status == RUNNING:
                     run_container(worker, each.parsed.index, each.attempt, each.started_ns, each.parsed.restart == "Always")
             worker.handle((RESUME, [worker.behaviour.of(each.parsed.name).ready_after_ns for each in containers]))
+            if self._is_simulated:
+                resizing.resume(worker)
 
     def adopt_status(self, stored: Object) -> None:
         """Keep the status that the ``stored`` Node has, instead of registering again, and go on renewing the Lease."""

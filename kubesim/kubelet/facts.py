@@ -7,13 +7,14 @@ binding a Pod does not copy it, so the identity of that list is the cache key.
 Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodRequests), pkg/kubelet/status.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from kubesim.api.memo import evict_if_full
-from kubesim.api.resources import pod_requests, qos_class
+from kubesim.api.resizes import ResourcesByName, resources_by_name
+from kubesim.api.resources import pod_requests, qos_class, quantities_of
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.commands import CommandRun, run_without_pod
 from kubesim.kubelet.container_config import config_error
@@ -123,6 +124,7 @@ class ParsedContainerSpec:
         "initial_status",
         "kind",
         "name",
+        "pod_limits",
         "post_start",
         "pre_stop",
         "pre_stop_sleep_ns",
@@ -163,6 +165,7 @@ class ParsedContainerSpec:
         self.falls_back_to_log = spec.get("terminationMessagePolicy") == "FallbackToLogsOnError"
         self.has_sub_path_expr = any("subPathExpr" in mount for mount in spec.get("volumeMounts") or ())
         self.config_error = ""  # set by ``ParsedPodSpec``, because it depends on the Pod's securityContext
+        self.pod_limits: Mapping[str, str] = {}  # the Pod-level limits, which ``ParsedPodSpec`` sets too
         self.image_error = image_reference_error(self.image)
         self.creation_can_fail = bool(self.env_refs or self.image_error or self.pull_policy == "Never" or self.has_sub_path_expr)
         self.image_present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
@@ -308,6 +311,7 @@ class ParsedPodSpec:
     """
 
     __slots__ = (
+        "_applied",
         "active_deadline_ns",
         "all_indexes",
         "allows_fast_start",
@@ -359,6 +363,10 @@ class ParsedPodSpec:
                 self.may_restart_all |= rule.action == RESTART_ALL
             container.config_error = config_error(container.spec, spec)
             container.creation_can_fail |= bool(container.config_error)
+        if "resources" in spec:
+            for container in self.containers:
+                container.pod_limits = quantities_of(spec, "limits")
+        self._applied: ResourcesByName | None = None
         self.all_indexes = tuple(range(len(self.containers)))
         self.requests = {name: amount for name, amount in pod_requests(spec).items() if amount}
         self.cpu = self.requests.get("cpu", 0)
@@ -391,6 +399,22 @@ class ParsedPodSpec:
         if init:
             self.initial_init_statuses = [each.initial_status for each in self.containers if each.kind in (INIT, SIDECAR)]
         self.conditions_cache: dict[Any, Any] = {}
+
+    @property
+    def applied(self) -> ResourcesByName:
+        """The resources that are in effect. They differ from those of ``spec`` only while a resize is in progress."""
+        if self._applied is None:
+            self._applied = resources_by_name(self.spec)
+        return self._applied
+
+    def set_applied(self, applied: ResourcesByName) -> None:
+        """Let the resources in effect, which the statuses report, differ from those of ``spec``. Only for an object of one Pod."""
+        self._applied = applied
+        for container in self.containers:
+            if applied.get(container.name):
+                container.running_status_template["resources"] = applied[container.name]
+            else:
+                container.running_status_template.pop("resources", None)
 
     def matches(self, spec: Object) -> bool:
         """Whether a spec with the same ``containers`` list also agrees in all other fields that are parsed here.

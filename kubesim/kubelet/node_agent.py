@@ -19,6 +19,7 @@ from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
 from kubesim.apiserver.requests import Request
 from kubesim.client.contract import LazyLeaseHandle
 from kubesim.client.events import EventRecorder
+from kubesim.kubelet import resizing
 from kubesim.kubelet.admission import NodeResources, Rejection, admit, tolerates
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
@@ -36,7 +37,6 @@ from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.readmission import rejections_after_reboot
 from kubesim.kubelet.registrar import Registrar
 from kubesim.kubelet.registration import address_of, lacks_kubelet_status, with_labels_and_taints_of
-from kubesim.kubelet.resizing import retry_deferred_resizes
 from kubesim.kubelet.shared import SharedState
 from kubesim.kubelet.shutdown import SHUTDOWN_REJECTION, Shutdown
 from kubesim.kubelet.static_pods import StaticPodWorker, delete_mirror, is_mirror, static_pod
@@ -224,7 +224,8 @@ class NodeAgent:
             self.resources.release(worker.allocated)
             worker.allocated = None
             if self.resizes:
-                retry_deferred_resizes(self)
+                self.resizes.pop(worker.uid, None)
+                resizing.retry_deferred_resizes(self)
 
     def forget(self, worker: Worker) -> None:
         """Drop the worker of a Pod that was deleted and has terminated."""
@@ -291,7 +292,7 @@ class NodeAgent:
                 if self.monitor is not None and status.get("capacity") != old_status.get("capacity"):
                     self.monitor.reschedule()
             if self.resizes:
-                retry_deferred_resizes(self)
+                resizing.retry_deferred_resizes(self)
 
     def conditions_changed(self, types: Sequence[str]) -> None:
         """Report the node's conditions of these types now."""
@@ -344,6 +345,7 @@ class NodeAgent:
             self.monitor.reset()
         for worker in self.workers.values():
             worker.sync_id += 1  # cancels a Pod sync in progress
+            self.kernel.cancel(worker.oom_timer)
             for container_index in range(len(worker.state.containers)):
                 worker.close_files(container_index, now_ns)  # stops the container's periodic writes
         self.kubelets.reachability_changed(self.name)
@@ -382,6 +384,9 @@ class NodeAgent:
                 worker.handle((REBOOT,))
             worker.reconnect()
         self._handle_inbox(inbox)  # what remains are the events of Pods without a worker
+        resizing.retry_deferred_resizes(self)
+        for worker in list(self.workers.values()):
+            resizing.resume(worker)
         if self.monitor is not None:
             self.monitor.reschedule()
         self.kubelets.reachability_changed(self.name)
@@ -403,7 +408,9 @@ class NodeAgent:
         for worker in list(self.workers.values()):
             worker.reconnect()
         self._handle_inbox(inbox)
-        if self.monitor is not None:  # the capacity may have changed meanwhile
+        # The node's capacity may have changed meanwhile.
+        resizing.retry_deferred_resizes(self)
+        if self.monitor is not None:
             self.monitor.reschedule()
 
     def _read_missed_node_changes(self) -> None:

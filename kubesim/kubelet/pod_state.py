@@ -204,6 +204,7 @@ class PodState:
         "phase",
         "reason",
         "rejected",
+        "reports_resources",
         "resizes",
         "restarting",
         "sandbox",
@@ -216,7 +217,7 @@ class PodState:
         "wake_ns",
     )  # fmt: skip
 
-    def __init__(self, pod: Object, parsed: ParsedPodSpec) -> None:
+    def __init__(self, pod: Object, parsed: ParsedPodSpec, reports_resources: bool = True) -> None:
         metadata = pod["metadata"]
         self.parsed = parsed
         self.metadata: Object = metadata
@@ -240,6 +241,7 @@ class PodState:
         self.deadline_ns = NEVER_NS
         self.final_phase = ""
         self.resizes: dict[str, Object] = {}  # the conditions about a resize, by type
+        self.reports_resources = reports_resources  # whether the status has the Pod-level resources
         self.disruption = ""  # the message of the condition DisruptionTarget, when the kubelet ends the Pod
 
     @property

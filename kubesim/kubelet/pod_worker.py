@@ -25,7 +25,7 @@ from kubesim.kubelet.pod_state import (
     Call,
     Event,
 )
-from kubesim.kubelet.worker import mounting, retries, running, starting
+from kubesim.kubelet.worker import mounting, retries, running, starting, usage
 from kubesim.kubelet.worker.status_writer import StatusWriter
 from kubesim.types import Object
 
@@ -84,12 +84,12 @@ class PodWorker(StatusWriter):
         for container in self.state.containers:
             if container.status == RUNNING:
                 parsed = container.parsed
-                running.track_usage(self, parsed.index, container.attempt, container.started_ns)
+                usage.track_usage(self, container)
                 if _exit_has_changed(before.of(parsed.name), self.behaviour.of(parsed.name)):
                     keeps_running = parsed.restart == "Always"
                     running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, keeps_running)
-        for listener in self.node.kubelets.behaviour_listeners:
-            listener(self.pod)
+        self.usage_changed()
+        self.node.kubelets.usage_changed(self.pod)
         self.handle((REPROBE,))  # probes may now give other results, so run them again
         self.expect_retry()
 
@@ -102,7 +102,14 @@ class PodWorker(StatusWriter):
             self.traffic_memory = (name, amount_bytes)
             for container in self.state.containers:
                 if container.status == RUNNING and self.node.alive:
-                    running.track_usage(self, container.parsed.index, container.attempt, container.started_ns)
+                    usage.track_usage(self, container)
+            self.usage_changed()
+
+    def usage_changed(self) -> None:
+        """Compare the memory usage with the limits again, because either has changed."""
+        if self.node.alive:
+            usage.schedule_oom_kill(self)
+            resizing.retry_apply(self)
 
     def expect_retry(self) -> None:
         """Keep the cluster from counting as idle before the Pod's next retry, because the cause of its failure may be gone."""

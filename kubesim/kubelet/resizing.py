@@ -1,14 +1,14 @@
-"""In-place resize of a running Pod. The node first allocates the new resources, and then the containers apply them.
+"""In-place resize of a running Pod. Its resources pass through three stages:
 
-While the new resources do not fit, the Pod keeps its old ones and has the condition PodResizePending. The node retries whenever a Pod frees
-resources. The containers apply an allocation within one PLEG relist period, or restart if their ``resizePolicy`` requires it.
+- *Requested*: those of ``worker.pod``. While they do not fit, the Pod has the condition PodResizePending and is in ``node.resizes``. The
+  node retries whenever another Pod ends or shrinks.
+- *Allocated*: those of ``worker.allocated``, which the node has set aside. ``worker.state.parsed`` is the Pod's spec with these resources.
+- *Applied*: ``worker.state.parsed.applied``, which the status reports, and which throttling and OOM kills follow. They catch up with the
+  allocated ones after one PLEG relist, or when a container starts. Until then the Pod has the condition PodResizeInProgress.
 
-``worker`` is the kubelet's context for one Pod. ``worker.allocated`` is the parsed spec whose resources the node has allocated,
-``worker.state.resizes`` has the Pod's resize conditions by type, and ``worker.state.dirty`` requests a status update. ``node.resizes`` has
-the workers whose resize is deferred. ``worker.record`` records an Event, about the Pod itself if the container ``index`` is None.
-``worker.handle((UPDATE, pod, parsed_spec))`` passes a changed spec to the Pod's state machine.
+``worker`` is the kubelet's context for one Pod, and ``worker.state.resizes`` has its resize conditions by type.
 
-Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event.go, kuberuntime_manager.go (computePodResizeAction).
+Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event.go, kuberuntime_manager.go (doPodResizeAction).
 """
 
 from collections.abc import Iterator
@@ -17,59 +17,104 @@ from typing import Any
 import orjson
 
 from kubesim.api.meta import generation_of
+from kubesim.api.resizes import (
+    IN_PROGRESS,
+    PENDING,
+    ResourcesByName,
+    allocated_resources,
+    applied_resources,
+    resize_conditions,
+    resources_by_name,
+    with_resources,
+)
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import check_resources
-from kubesim.kubelet.facts import EPHEMERAL, ParsedContainerSpec, ParsedPodSpec
+from kubesim.kubelet.facts import EPHEMERAL, ParsedPodSpec, ParsedSpecCache
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
-from kubesim.kubelet.restart_rules import resize_requires_restart
+from kubesim.kubelet.worker import usage
 from kubesim.kubelet.worker.context import PodContext, PodHost
 from kubesim.types import Object
 
-PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 RELIST_NS = SECOND  # the kubelet notices one relist later that the runtime has applied a resize
+RETRY_NS = 10 * SECOND  # the back-off after a sync of a Pod has failed
 QOS_ORDER = ("Guaranteed", "Burstable", "BestEffort")
 
 
-def is_resize(old: ParsedPodSpec, new: ParsedPodSpec) -> bool:
-    """Whether the resources of any container differ between two specs."""
-    return any(_resources(before) != _resources(after) for before, after in zip(old.containers, new.containers))
-
-
 def effective_spec(worker: PodContext, spec: Object) -> ParsedPodSpec:
-    """Parse a running Pod's changed spec, and return the spec that is in effect. New resources apply only once they are allocated."""
-    ephemeral_names = [each.name for each in worker.state.parsed.containers if each.kind == EPHEMERAL]
-    parsed = worker.node.kubelets.spec_cache.of(spec, ephemeral_names)
+    """Parse a running Pod's changed spec, and try to allocate its resources. Return the spec that is in effect."""
+    requested = _parse(worker, spec)
     if worker.allocated is None:
+        return requested
+    if resources_by_name(spec) == resources_by_name(worker.allocated.spec):
+        _cancel_deferred(worker)
+    else:
+        _allocate(worker, worker.allocated, requested)
+    return _in_effect(worker, requested, worker.state.parsed.applied)
+
+
+def _parse(worker: PodContext, spec: Object) -> ParsedPodSpec:
+    ephemeral_names = [each.name for each in worker.state.parsed.containers if each.kind == EPHEMERAL]
+    return worker.node.kubelets.spec_cache.of(spec, ephemeral_names)
+
+
+def _in_effect(worker: PodContext, parsed: ParsedPodSpec, applied: ResourcesByName) -> ParsedPodSpec:
+    """Return ``parsed`` with the allocated resources. While a resize is in progress, it has the ``applied`` ones too."""
+    assert worker.allocated is not None
+    allocated = resources_by_name(worker.allocated.spec)
+    if IN_PROGRESS not in worker.state.resizes:
+        applied = allocated
+    if parsed.applied == applied and resources_by_name(parsed.spec) == allocated:
         return parsed
-    if is_resize(worker.allocated, parsed):
-        return allocate(worker, parsed)
-    revert(worker)
-    return parsed
+    container_order = [each.name for each in parsed.containers]  # the parser lists the ephemeral containers in this order
+    in_effect = ParsedPodSpec(with_resources(parsed.spec, allocated), container_order)
+    in_effect.set_applied(applied)
+    return in_effect
 
 
-def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
-    """Allocate the requested resources if they fit, or else defer the resize. Return the parsed spec that is in effect afterwards."""
-    node, current = worker.node, worker.allocated
-    assert current is not None
+def _sync(worker: PodContext) -> None:
+    """Try to allocate the requested resources, and pass the outcome to the Pod's state machine."""
+    worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
+
+
+# From requested to allocated
+
+
+def _allocate(worker: PodContext, current: ParsedPodSpec, requested: ParsedPodSpec) -> None:
+    """Allocate the requested resources in place of the ``current`` ones if they fit, or else defer the resize."""
+    node = worker.node
     node.resources.release(current)
-    rejection = check_resources(wanted, node.resources, worker.pod)
+    rejection = check_resources(requested, node.resources, worker.pod)
     if rejection is not None:
         node.resources.allocate(current)
-        _defer(worker, wanted, *rejection)
-        return _with_old_resources_in_status(wanted, current)
-    node.resources.allocate(wanted)
-    worker.allocated = wanted
+        _defer(worker, requested, *rejection)
+        return
+    node.resources.allocate(requested)
+    worker.allocated = requested
     node.resizes.pop(worker.uid, None)
     generation = generation_of(worker.pod)
-    worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, reason="", message="")}
+    worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, generation)}
     worker.state.dirty = True
-    worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", index=None)
-    node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
-    return _with_old_resources_in_status(wanted, current, are_allocated=True)
+    worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(requested, generation)}")
+    _apply_after(worker, RELIST_NS)
+    if requested.cpu < current.cpu or requested.memory < current.memory:
+        retry_deferred_resizes(node)
 
 
-def revert(worker: PodContext) -> None:
-    """Cancel a pending resize, because the spec matches the allocated resources again."""
+def _defer(worker: PodContext, requested: ParsedPodSpec, reason: str, message: str) -> None:
+    generation = generation_of(worker.pod)
+    previous = worker.state.resizes.get(PENDING, {})
+    is_reported = previous.get("observedGeneration") == generation
+    worker.node.resizes[worker.uid] = worker
+    if is_reported and previous.get("message") == message:
+        return
+    worker.state.resizes = {**worker.state.resizes, PENDING: _condition(worker, PENDING, generation, "Deferred", message)}
+    worker.state.dirty = True
+    if not is_reported:
+        worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(requested, generation, message)}")
+
+
+def _cancel_deferred(worker: PodContext) -> None:
+    """Cancel a deferred resize, because the spec matches the allocated resources again."""
     if worker.node.resizes.pop(worker.uid, None) is not None:
         worker.state.resizes.pop(PENDING, None)
         worker.state.dirty = True
@@ -77,77 +122,117 @@ def revert(worker: PodContext) -> None:
 
 def retry_deferred_resizes(node: PodHost) -> None:
     """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
-    for uid, worker in sorted(node.resizes.items(), key=lambda item: _retry_order(item[1])):
-        if uid in node.resizes and not worker.state.terminating:
-            worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
+    for worker in sorted(node.resizes.values(), key=_retry_order):
+        # A resize that grows one resource and shrinks another retries the others itself, which may have taken this one out.
+        if worker.uid in node.resizes and not worker.state.terminating:
+            _sync(worker)
 
 
 def _retry_order(worker: PodContext) -> tuple[Any, ...]:
     spec = worker.pod["spec"]
-    since = worker.state.resizes[PENDING]["lastTransitionTime"]
+    since = worker.state.resizes[PENDING].get("lastTransitionTime", "")
     return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.parsed.qos), since
 
 
-def _defer(worker: PodContext, wanted: ParsedPodSpec, reason: str, message: str) -> None:
-    generation = generation_of(worker.pod)
-    previous = worker.state.resizes.get(PENDING)
-    worker.node.resizes[worker.uid] = worker
-    if previous is not None and (previous["message"], previous["observedGeneration"]) == (message, generation):
-        return
-    worker.state.resizes = {**worker.state.resizes, PENDING: _condition(worker, PENDING, "Deferred", message)}
-    worker.state.dirty = True
-    if previous is None or previous["observedGeneration"] != generation:
-        worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, message)}", index=None)
+# From allocated to applied
 
 
-def _complete(worker: PodContext, wanted: ParsedPodSpec, generation: int) -> None:
-    """Report the resize as complete. If a container is still stopping for its restart, check again after another relist."""
+def _apply_after(worker: PodContext, delay_ns: int) -> None:
+    worker.node.kernel.cancel(worker.resize_timer)
+    worker.resize_timer = worker.node.kernel.after(delay_ns, _apply, worker)
+
+
+def _apply(worker: PodContext) -> None:
+    """Apply the allocated resources, and report the resize as complete."""
+    worker.resize_timer = 0
     state = worker.state
-    if worker.allocated is not wanted or state.terminating or not worker.node.alive:
+    if worker.allocated is None or state.terminating or not worker.node.alive:
         return
-    # A container's ``history.stopping`` is true while the container runtime is stopping it.
+    # A container's ``history.stopping`` is true while the container runtime is stopping it, as for the restart of a ``resizePolicy``.
     if any(each.status == RUNNING and each.history is not None and each.history.stopping for each in state.containers):
-        worker.node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
+        _apply_after(worker, RELIST_NS)
         return
-    state.resizes = {type_: each for type_, each in state.resizes.items() if type_ != IN_PROGRESS}
+    if error := usage.limit_decrease_error(worker):
+        _report_error(worker, error)
+        if usage.memory_may_fall(worker):  # otherwise only a change of the usage can help, which calls ``retry_apply``
+            _apply_after(worker, RETRY_NS)
+        return
+    generation = state.resizes.pop(IN_PROGRESS).get("observedGeneration", 0)
+    worker.record("Normal", "ResizeCompleted", f"Pod resize completed: {_summary(worker.allocated, generation)}")
+    _set_applied(worker, resources_by_name(worker.allocated.spec))
+
+
+def _report_error(worker: PodContext, error: str) -> None:
+    """Report once for each allocation why it cannot be applied."""
+    state = worker.state
+    previous = state.resizes[IN_PROGRESS]
+    if previous.get("reason") == "Error":
+        return
+    generation = previous.get("observedGeneration", 0)
+    state.resizes[IN_PROGRESS] = _condition(worker, IN_PROGRESS, generation, "Error", error)
     state.dirty = True
-    worker.record("Normal", "ResizeCompleted", f"Pod resize completed: {_summary(wanted, generation)}", index=None)
-    worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
+    worker.record("Warning", "ResizeError", f"Pod resize error: {_summary(state.parsed, generation, error)}")
+    worker.queue_status()
 
 
-def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Object:
+def retry_apply(worker: PodContext) -> None:
+    """Try again to apply a resize that the memory usage has blocked, because that usage has changed."""
+    if IN_PROGRESS in worker.state.resizes and not worker.resize_timer:
+        _apply_after(worker, RETRY_NS)
+
+
+def apply_at_start(worker: PodContext, name: str) -> None:
+    """Give a container that has just started its allocated resources, whether or not the Pod's resize is complete."""
+    parsed = worker.state.parsed
+    allocated = resources_by_name(parsed.spec).get(name)  # an ephemeral container has none
+    if worker.allocated is not None and allocated is not None and allocated != parsed.applied[name]:
+        _set_applied(worker, {**parsed.applied, name: allocated})
+
+
+def _set_applied(worker: PodContext, applied: ResourcesByName) -> None:
+    worker.state.dirty = True
+    worker.handle((UPDATE, worker.pod, _in_effect(worker, _parse(worker, worker.pod["spec"]), applied)))
+    worker.usage_changed()
+    worker.node.kubelets.usage_changed(worker.pod)
+
+
+# After a reboot, or when a saved cluster is loaded
+
+
+def reported_specs(pod: Object, specs: ParsedSpecCache) -> tuple[ParsedPodSpec, ParsedPodSpec]:
+    """Return a Pod's spec with the applied resources, and with the allocated ones, as a simulated kubelet has reported them."""
+    applied = with_resources(pod["spec"], applied_resources(pod))
+    allocated = with_resources(pod["spec"], allocated_resources(pod))
+    return specs.of(applied), specs.of(allocated)
+
+
+def adopt_conditions(worker: PodContext) -> None:
+    """Take over the resize conditions in the status of an adopted Pod."""
+    worker.state.resizes = resize_conditions(worker.pod)
+    if PENDING in worker.state.resizes:
+        worker.node.resizes[worker.uid] = worker
+
+
+def resume(worker: PodContext) -> None:
+    """Go on with a resize that was interrupted, or that the previous kubelet has not seen."""
+    state = worker.state
+    if worker.allocated is None or state.terminating or worker.is_static:
+        return
+    if IN_PROGRESS in state.resizes:
+        _apply_after(worker, RELIST_NS)
+    if state.resizes or resources_by_name(worker.pod["spec"]) != resources_by_name(worker.allocated.spec):
+        _sync(worker)
+
+
+# Conditions and Events
+
+
+def _condition(worker: PodContext, type_: str, generation: int, reason: str = "", message: str = "") -> Object:
     now = format_time(worker.node.kernel.now_ns)
     previous = worker.state.resizes.get(type_)
-    since = now if previous is None or previous.get("reason", "") != reason else previous["lastTransitionTime"]
-    generation = generation_of(worker.pod)
+    since = now if previous is None or previous.get("reason", "") != reason else previous.get("lastTransitionTime", now)
     condition = {"type": type_, "observedGeneration": generation, "status": "True", "lastProbeTime": now, "lastTransitionTime": since}
     return condition | ({"reason": reason} if reason else {}) | ({"message": message} if message else {})
-
-
-def _resources(parsed: ParsedContainerSpec) -> Object:
-    return parsed.spec.get("resources") or {}
-
-
-def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
-    """Return the spec ``wanted``, changed so that its container statuses still report the resources of the old spec ``current``.
-
-    Statuses are derived from the parsed spec, so until the new resources ``are_allocated``, the old ones are put back into the spec.
-    Afterwards a status reports the new ones as ``allocatedResources``, and only its ``resources`` are the old ones.
-    """
-    spec = dict(wanted.spec)
-    if not are_allocated:
-        old_resources = {each.name: each.spec.get("resources") for each in current.containers}
-        for field in ("initContainers", "containers"):
-            if field in spec:
-                spec[field] = [{**each, "resources": old_resources[each["name"]] or {}} for each in spec[field]]
-    container_order = [each.name for each in wanted.containers]  # the parser lists the ephemeral containers in this order
-    parsed = ParsedPodSpec(spec, container_order)
-    if are_allocated:
-        for container, before in zip(parsed.containers, current.containers):
-            # ``running_status_template`` has the fields of the container's status while it runs.
-            if not resize_requires_restart(before, container) and "resources" in before.running_status_template:
-                container.running_status_template["resources"] = before.running_status_template["resources"]
-    return parsed
 
 
 def _summary(parsed: ParsedPodSpec, generation: int, error: str = "") -> str:

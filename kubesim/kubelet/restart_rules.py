@@ -91,4 +91,5 @@ def resize_requires_restart(old: ParsedContainerSpec, new: ParsedContainerSpec) 
 
 
 def _request_and_limit(container: ParsedContainerSpec, resource: str) -> tuple[object, object]:
-    return quantities_of(container.spec, "requests").get(resource), quantities_of(container.spec, "limits").get(resource)
+    limit = quantities_of(container.spec, "limits").get(resource) or container.pod_limits.get(resource)
+    return quantities_of(container.spec, "requests").get(resource), limit

@@ -60,6 +60,7 @@ class SharedState:
         self.existing_images: tuple[str, ...] = ()  # if there are any, the pull of every other image fails
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
+        self.resizes_pod_resources = True  # whether Pod-level resources can be resized, and so are reported in a Pod's status
         self.application: Application | None = None
         self.objects: Objects = self  # what containers see of the API; a cluster sets its apiserver here
         self.written = WrittenFiles(self._owner_exists)
@@ -71,8 +72,8 @@ class SharedState:
         # The uids of the Pods that are not ready, whatever the API shows. Only a Pod whose status could not be written at once is entered.
         self.unready_pods: set[str] = set()
         self.readiness_listeners: list[Callable[[str], object]] = []  # called with each uid that enters or leaves that set
-        # These are called with a Pod whose simulated behaviour (such as usage) has changed.
-        self.behaviour_listeners: list[Callable[[Object], object]] = []
+        # These are called with a Pod whose simulated behaviour or applied resources have changed, either of which decides its usage.
+        self.usage_listeners: list[Callable[[Object], object]] = []
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, namespace/name) -> what to call on a change
         self._watched: set[str] = set()  # the resources whose informer has been started
         self._pending_writes: list[Callable[[], None]] = []
@@ -85,6 +86,11 @@ class SharedState:
         """Call the ``reachability_listeners`` with a node's name."""
         for listener in self.reachability_listeners:
             listener(node)
+
+    def usage_changed(self, pod: Object) -> None:
+        """Call the ``usage_listeners`` with a Pod."""
+        for listener in self.usage_listeners:
+            listener(pod)
 
     def warn_once(self, key: tuple[str, ...], problem: Problem) -> None:
         """Call the ``on_warning`` listeners, unless a problem with this key has been reported."""

@@ -21,8 +21,10 @@ from typing import Final
 
 from kubesim.api.conditions import conditions_of
 from kubesim.api.memo import evict_if_full
+from kubesim.api.resizes import WHOLE_POD
+from kubesim.api.resources import quantities_of
 from kubesim.kernel.time import format_time
-from kubesim.kubelet.facts import APP, EPHEMERAL, INIT
+from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, ParsedPodSpec
 from kubesim.kubelet.pod_machine import terminated_state
 from kubesim.kubelet.pod_state import EXITED, PENDING, PHASE_RUNNING, RUNNING, WAITING, Container, PodState
 from kubesim.types import Object
@@ -83,6 +85,8 @@ def render(state: PodState, pod: Object, host: HostAddresses, now_ns: int) -> Ob
         status["containerStatuses"] = state.parsed.initial_statuses
     else:
         _add_containers(state, status)
+    if "resources" in state.parsed.spec and state.reports_resources:
+        _add_pod_resources(state.parsed, status)
     # qosClass is immutable, so a stored value wins even if it contradicts the spec, as it may in an edited cluster dump.
     stored_status = pod.get("status") or status  # the new status has no qosClass yet
     status["qosClass"] = stored_status.get("qosClass", state.parsed.qos)
@@ -93,6 +97,13 @@ def render(state: PodState, pod: Object, host: HostAddresses, now_ns: int) -> Ob
     if "extendedResourceClaimStatus" in stored_status:  # the scheduler owns this one
         status["extendedResourceClaimStatus"] = stored_status["extendedResourceClaimStatus"]
     return status
+
+
+def _add_pod_resources(parsed: ParsedPodSpec, status: Object) -> None:
+    if requests := quantities_of(parsed.spec, "requests"):
+        status["allocatedResources"] = requests
+    if applied := parsed.applied[WHOLE_POD]:
+        status["resources"] = applied
 
 
 def _rejected_status(state: PodState, pod: Object) -> Object:

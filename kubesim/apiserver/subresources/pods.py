@@ -47,8 +47,10 @@ def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Reques
 
 
 def resize_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The stored Pod with the container resources of ``new``."""
-    spec = dict(old["spec"])
+    """The stored Pod with the resources of ``new``: those of its containers, and its Pod-level ones."""
+    spec = without_keys(old["spec"], "resources")
+    if "resources" in new["spec"]:
+        spec["resources"] = new["spec"]["resources"]
     errors: list[FieldError] = []
     for list_name in ("containers", "initContainers"):
         requested = {container.get("name"): container for container in new["spec"].get(list_name) or ()}
@@ -62,6 +64,10 @@ def resize_update(api: Pipeline, resource: Resource, request: Request, new: Obje
     qos = qos_class(old["spec"])
     if qos_class(spec) != qos:
         errors.append(field.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing"))
+    if spec.get("resources") or old["spec"].get("resources"):
+        if not api.release.allows("InPlacePodLevelResourcesVerticalScaling"):
+            raise_if_invalid(resource, pod, [field.forbidden("", "pods with pod-level resources cannot be resized")])
+        errors += _pod_level_errors(spec, old["spec"])
     for list_name in ("containers", "initContainers"):
         for index, (container, before) in enumerate(zip(spec.get(list_name) or (), old["spec"].get(list_name) or ())):
             errors += _removal_errors(container, before, f"spec.{list_name}[{index}].resources")
@@ -81,6 +87,16 @@ def _resized_container(container: Object, requested: Object) -> Object:
     return updated
 
 
+def _pod_level_errors(spec: Object, old_spec: Object) -> list[FieldError]:
+    """As for a container, only cpu and memory can be resized, and nothing can be removed (validatePodLevelResourcesResize)."""
+    if "resources" not in spec:
+        return [field.forbidden("spec.resources", "pod-level resources cannot be removed")]
+    errors = _removal_errors(spec, old_spec, "spec.resources", "pod-level resource")
+    if _without_resizable(spec)["resources"] != _without_resizable(old_spec)["resources"]:
+        errors.append(field.forbidden("spec", "only cpu and memory resources are mutable at pod-level"))
+    return errors
+
+
 def _immutability_errors(container: Object, before: Object, is_init: bool) -> list[FieldError]:
     """Only cpu and memory can be resized, and only for regular and sidecar containers."""
     if is_init and container.get("restartPolicy") != "Always":
@@ -93,18 +109,18 @@ def _immutability_errors(container: Object, before: Object, is_init: bool) -> li
 
 
 def _without_resizable(container: Object) -> Object:
-    """Return the container without its cpu and memory requests and limits."""
+    """Return a container, or a Pod's spec, without its cpu and memory requests and limits."""
     resources = container.get("resources") or {}
     kept = {section: without_keys(resources.get(section) or {}, *_RESIZABLE) for section in ("limits", "requests")}
     return {**container, "resources": kept}
 
 
-def _removal_errors(container: Object, before: Object, path: str) -> list[FieldError]:
+def _removal_errors(container: Object, before: Object, path: str, noun: str = "resource") -> list[FieldError]:
     """A resize may change a request or a limit, but not remove it."""
     errors = []
     for section in ("requests", "limits"):
         old_amounts = quantities_of(before, section)
         new_amounts = quantities_of(container, section)
         if any(name not in new_amounts for name in old_amounts):
-            errors.append(field.forbidden(f"{path}.{section}", f"resource {section} cannot be removed"))
+            errors.append(field.forbidden(f"{path}.{section}", f"{noun} {section} cannot be removed"))
     return errors

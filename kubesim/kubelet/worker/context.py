@@ -90,7 +90,9 @@ class PodContext:
         "name",
         "namespace",
         "node",
+        "oom_timer",
         "pod",
+        "resize_timer",
         "state",
         "status_error",
         "stdout",
@@ -108,8 +110,9 @@ class PodContext:
         self.name: str = metadata["name"]
         self.namespace: str = metadata["namespace"]
         self.behaviour = behaviour
-        self.state = PodState(pod, parsed)
+        self.state = PodState(pod, parsed, node.kubelets.resizes_pod_resources)
         self.sync_id = 0
+        self.oom_timer = self.resize_timer = 0  # the kernel's handles of the next OOM kill, and of the next try to apply a resize
         self.is_status_queued = self.is_status_in_flight = self.is_static = False
         self.status_error = ""  # why the last status update has failed
         self.is_delete_pending = False  # whether to delete the API object once the final status is written
@@ -132,6 +135,10 @@ class PodContext:
     @abstractmethod
     def kill_for_memory(self, index: int) -> None:
         """OOM-kill a container."""
+
+    @abstractmethod
+    def usage_changed(self) -> None:
+        """Compare the memory usage with the limits again, because either has changed."""
 
     @abstractmethod
     def observe(self, new: Object) -> None:

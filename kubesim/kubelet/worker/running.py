@@ -1,4 +1,4 @@
-"""Simulates a Pod's running containers: their exits, resource usage, OOM kills and probes.
+"""Simulates a Pod's running containers: their exits and probes. ``usage.py`` has their resource usage and OOM kills.
 
 Simulated containers execute nothing. Instead each has a *behaviour*, a description of how long it runs, what it uses and what it writes,
 which ``node.model`` turns into exit times and probe results. These functions set timers for those outcomes, and pass them to the Pod's
@@ -9,22 +9,16 @@ identifies one start of that container. ``keeps_running`` is true if the contain
 number generator, and ``node.monitor`` tracks the resource usage of the node's containers.
 """
 
-from collections.abc import Mapping
 from copy import copy
 
-from kubesim.api.curve import Curve, first_at_least
-from kubesim.api.quantity import value
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import HOUR
 from kubesim.kubelet import probing
-from kubesim.kubelet.eviction.limits import limit_of
-from kubesim.kubelet.eviction.usage import MEMORY
 from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, ParsedContainerSpec, ParsedProbe
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
 from kubesim.kubelet.models.contract import Answer
 from kubesim.kubelet.pod_state import (
     EXIT,
-    NEVER_NS,
     PROBE,
     READY,
     REPROBE,
@@ -34,6 +28,7 @@ from kubesim.kubelet.pod_state import (
 )
 from kubesim.kubelet.worker import output, scripts
 from kubesim.kubelet.worker.context import PodContext
+from kubesim.kubelet.worker.usage import track_usage
 
 STEADY_PROBE_PERIODS = 6  # a passing probe that reads the Pod's files runs again after this many periods
 
@@ -44,7 +39,8 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
     behaviour = worker.behaviour.of(container.parsed.name)
     schedule_exit(worker, index, attempt, started_ns, keeps_running)
     if behaviour.usage or behaviour.volumes:
-        track_usage(worker, index, attempt, started_ns)
+        track_usage(worker, container)
+        worker.usage_changed()
     if behaviour.writes:
         if worker.file_closers is None:
             worker.file_closers = {}
@@ -100,49 +96,8 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
         if worker.node.kubelets.application is not None:
             worker.node.kubelets.application.exited(worker)
         worker.handle((EXIT, index, attempt, exit_code, reason, finished_ns))
-
-
-def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
-    """Return a container's usage of each resource as a function of the time since its start.
-
-    These are the curves of its behaviour, plus the memory that a simulated load adds (``worker.traffic_memory_bytes``).
-    """
-    curves = worker.behaviour.of(container).usage
-    traffic_memory_bytes = worker.traffic_memory_bytes(container)
-    if not traffic_memory_bytes:
-        return curves
-    base_curve = curves.get(MEMORY, Curve(((0, 0),)))  # by default a single (time, amount) point, which is a constant 0
-    return {
-        **curves,
-        MEMORY: base_curve._replace(points=tuple((time_ns, amount + traffic_memory_bytes) for time_ns, amount in base_curve.points)),
-    }
-
-
-def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
-    """Register a container's usage curves with the node, and schedule its OOM kill if it will exceed its memory limit."""
-    node = worker.node
-    parsed = worker.state.parsed.containers[index]
-    behaviour = worker.behaviour.of(parsed.name)
-    if node.monitor is not None:
-        node.monitor.end(worker, index)
-    curves = {name: curve for name, curve in usage_curves(worker, parsed.name).items() if name != "cpu"}
-    if curves or behaviour.volumes:
-        node.ensure_monitor().begin(worker, index, started_ns, curves, behaviour.volumes)
-    memory = curves.get(MEMORY)
-    limit = limit_of(parsed.spec, MEMORY)
-    if memory is not None and limit:
-        breaks = [started_ns + each for each in memory.breakpoints_after(-1)]  # all times at which the slope changes; -1 includes 0
-        search_from_ns = max(started_ns, node.kernel.now_ns)
-        oom_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, search_from_ns, value(limit) + 1)
-        if oom_ns < NEVER_NS:
-            node.kernel.at(oom_ns, _out_of_memory, worker, index, attempt, memory)
-
-
-def _out_of_memory(worker: PodContext, index: int, attempt: int, memory: Curve) -> None:
-    """OOM-kill a container at its memory limit, unless its usage curve has been replaced meanwhile."""
-    container = worker.state.containers[index]
-    if container.attempt == attempt and usage_curves(worker, container.parsed.name).get(MEMORY) == memory:
-        worker.kill_for_memory(index)
+        if worker.oom_timer or worker.state.resizes:  # otherwise nothing depends on the memory that this frees
+            worker.usage_changed()
 
 
 def start_pre_stop(worker: PodContext, call: Call) -> None:

@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any
 
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.kubelet import resizing
 from kubesim.kubelet.container_config import sub_path_error
 from kubesim.kubelet.facts import INIT
 from kubesim.kubelet.pod_machine import try_fast_start
@@ -193,6 +194,8 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
                 _retry_when_available(worker, worker.state.parsed.containers[index], reason)
             continue
         container = worker.state.containers[index]
+        if worker.state.resizes:
+            resizing.apply_at_start(worker, container.parsed.name)
         if container.parsed.env_refs:
             output.keep_inputs(worker, container)
         if container.parsed.command is not None:
