@@ -3,7 +3,7 @@
 - Requests are linearizable, and a refused write has no effect.
 - A term has one leader. A committed entry is durable on a majority, and is never replaced.
 - A member votes once in a term, also across a restart.
-- All members reach the same state.
+- All members reach the same state. After each step, all that a member's restart would load is that of the committed log.
 - A watch gets each change once and in order, so a watcher's copy converges.
 - Without a fault, no watch ends or resumes, also across compactions and long quiet stretches.
 - A lease lasts its TTL, and its keys go in one revision.
@@ -14,8 +14,10 @@ draws the faults, heals them at the end, and has ``Quorum.check`` verify every c
 """
 
 from contextlib import suppress
+from functools import cached_property
 from itertools import cycle
 from random import Random
+from unittest.mock import patch
 
 from hypothesis import event, given, note, settings
 from hypothesis import strategies as st
@@ -26,13 +28,14 @@ from kubesim.etcd import Compacted, LeaseNotFound, Unavailable
 from kubesim.quorum import aimed_faults
 from kubesim.testing import QuorumMachine, strategies
 from kubesim.testing.generate.quorum_faults import KINDS
+from tests.etcd.schedules.saved_states import SavedStateChecks
 from tests.property.etcd.healthy_watches import HealthyWatches
-from tests.property.etcd.quorum_clients import keep_writing, mirror_keys
+from tests.property.etcd.quorum_clients import INTERLUDES, keep_writing, mirror_keys, run_later
 from tests.property.etcd.steps import swarm
 from tests.property.quorum_scenes import SCENES, read_while_links_stall
 from tests.property.seeded import for_seeds
 
-EXAMPLES = settings().max_examples // 8  # ``make soak`` has ten times as many
+EXAMPLES = settings().max_examples // 6  # ``make soak`` has ten times as many
 
 
 class Everything(QuorumMachine):
@@ -44,18 +47,29 @@ class Everything(QuorumMachine):
     compacts = True
     settle_time = "1s"
 
+    @cached_property
+    def quorum(self):
+        with patch("kubesim.quorum.quorum.StepChecks", SavedStateChecks):
+            return QuorumMachine.quorum.func(self)
+
     def setup(self):
         self.mirrored_keys = {}
         self.writers = [self.quorum.spawn(keep_writing, self.quorum) for _ in range(2)]
         self.watcher = self.quorum.spawn(mirror_keys, self.quorum, self.mirrored_keys)
 
-    @initialize(scenes=st.permutations(SCENES))
-    def order_scenes(self, scenes):
+    @initialize(scenes=st.permutations(SCENES), interludes=st.permutations(INTERLUDES))
+    def order_scenes(self, scenes, interludes):
         """Hypothesis likes to repeat a choice, so the scenes take turns instead."""
         self.scenes = cycle(scenes)
+        self.interludes = cycle(interludes)
 
-    @rule(follower_index=st.integers(0, 1))
-    def play_scene(self, follower_index):
+    @rule(follower_index=st.integers(0, 1), delay_seconds=st.sampled_from([0.005, None, 0.1, 1.0, 2.5]))
+    def play_scene(self, follower_index, delay_seconds):
+        """After the delay, a change of members or another request meets the scene's outage. With None, the scene keeps its timing."""
+        if delay_seconds is not None:
+            interlude = next(self.interludes)
+            note(f"# {interlude.__name__} after {delay_seconds} s")
+            self.quorum.spawn(run_later, delay_seconds, interlude, self.quorum)
         self.play(next(self.scenes), follower_index)
 
     @rule(
@@ -105,7 +119,7 @@ TestEverything = Everything.TestCase
 TestEverything.settings = settings(TestEverything.settings, max_examples=EXAMPLES, stateful_step_count=50)
 
 
-@settings(max_examples=EXAMPLES // 6)
+@settings(max_examples=EXAMPLES // 8)
 @given(st.permutations(KINDS), st.permutations([*aimed_faults.KINDS]), st.data())
 def test_the_same_holds_after_one_fault_of_every_kind(kinds, aimed_kinds, data):
     """The machine may miss a kind by chance. Here only their order and their parameters are drawn."""

@@ -1,6 +1,7 @@
 """A restart changes nothing for the members of ``kubesim etcd``, on their real files.
 
 - Members that ran through, restarted or caught up have the same keys, history, leases, users, alarms, members and hashes.
+- That also holds for a member that was down while members were added, promoted or removed.
 - A restarted member has its state and its size back before it hears from any other.
 - An acknowledged write survives a kill.
 - A member's size never exceeds the most that the store has held, and a defragmentation frees the rest.
@@ -22,7 +23,7 @@ from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.alarms import CorruptCluster, NoSpace
 from kubesim.etcd.errors import LeaseExists, LeaseNotFound
 from kubesim.kernel import MILLISECOND, SECOND
-from tests.property.etcd.member_views import as_root, own_view, replicated_view
+from tests.property.etcd.member_views import as_root, check_configurations, own_view, replicated_view
 from tests.property.etcd.restart_inputs import KEYS, LARGE_VALUE, MEMBER_INDEXES, WRITES
 from tests.property.stored_members import Site, url_of
 
@@ -62,6 +63,7 @@ class Restarts(RuleBasedStateMachine):
         for server in self.site.running:
             assert replicated_view(server) == expected, server
             assert server.member.state.backend.file_bytes <= self.peak_bytes, server
+            check_configurations(server)
 
     # -- requests
 
@@ -115,7 +117,7 @@ class Restarts(RuleBasedStateMachine):
 
     # -- members
 
-    @precondition(lambda self: self.are_all_running() and len(self.voters) < 4)
+    @precondition(lambda self: self.site.servers[-1] in (*self.site.running, *self.voters) and len(self.voters) < 4)
     @rule(is_learner=st.booleans())
     def add_or_promote(self, is_learner):
         """Promote the learner if there is one, since etcd allows no second."""
@@ -141,10 +143,11 @@ class Restarts(RuleBasedStateMachine):
     @precondition(lambda self: len(self.voters) > 1)
     @rule(index=MEMBER_INDEXES, kills_all=st.booleans())
     def remove(self, index, kills_all):
-        """Remove the member that is down, or any. The others must go on without it, and it must end."""
+        """Remove the member that is down, or any that the quorum can spare. The others must go on without it, and it must end."""
         site = self.site
         leader = site.leader
-        removed = self.stopped_server() or self.running_server(index)
+        has_spare_voter = self.are_all_running() or (len(self.voters) == 4 and index > 0)
+        removed = self.running_server(index) if has_spare_voter else self.stopped_server()
         self.call("Cluster/MemberRemove", ID=removed.member_id)
         site.servers.remove(removed)
         # A kill just now shows whether the removal was on disk before it was acknowledged.
@@ -204,6 +207,24 @@ class Restarts(RuleBasedStateMachine):
         self.site.settle()
         event(f"catch-up by a snapshot: {server.member.state is not recovered_state}")
 
+    @precondition(lambda self: self.are_all_running() and len(self.voters) > 2)
+    @rule(index=MEMBER_INDEXES, is_learner=st.booleans(), requests=st.lists(WRITES, min_size=3, max_size=6))
+    def miss_a_change_of_members(self, index, is_learner, requests):
+        """The rules above seldom come in this order. The member catches up, perhaps by a snapshot, and saves one of its own."""
+        server = self.voters[index % len(self.voters)]
+        server.stop(is_killed=True)
+        self.site.settle()
+        if len(self.voters) < 4:
+            self.add_or_promote(is_learner)
+        else:
+            self.remove(index=1, kills_all=False)
+        self.site.settle()
+        self.write(requests * 2)
+        self.catch_up()
+        self.write(requests * 2)
+        self.members_agree()
+        self.restart(self.site.running.index(server), is_killed=True)
+
     # -- helpers
 
     def call(self, method, **message):
@@ -233,4 +254,4 @@ class Restarts(RuleBasedStateMachine):
 
 
 TestRestarts = Restarts.TestCase
-TestRestarts.settings = settings(max_examples=settings().max_examples // 2, stateful_step_count=40)
+TestRestarts.settings = settings(max_examples=settings().max_examples * 2 // 5, stateful_step_count=40)

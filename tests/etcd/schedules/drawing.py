@@ -18,7 +18,7 @@ from kubesim._core.kernel.random import Stream
 from kubesim.kernel.time import MICROSECOND, MILLISECOND
 from kubesim.quorum.checks.rules import Broken
 from tests.etcd.schedules.actions import FAULTS, OPERATIONS
-from tests.etcd.schedules.scenes import SCENES
+from tests.etcd.schedules.scenes import KEY_COUNT, MS_20, MS_150, MS_2500, SCENES, lagging_member
 from tests.etcd.schedules.schedules import STEP_WAITS_NS, ClusterSettings, Outcome, Schedule, Step, Undecided, run_schedule
 
 T = TypeVar("T")
@@ -27,6 +27,17 @@ STEPS_MIN = 8
 STEPS_SPAN = 56  # a schedule has STEPS_MIN steps, plus a random number below this
 TARGET_COUNT = 6  # the leader, and up to five members by number
 RUNS_MAX = 400  # the number of schedules that shrinking may try
+OUTAGES = ("kill", "power_off", "pause", "freeze", "isolate", "minority", "partition", "cut_one_way", "stall_disk")
+# The steps just before an outage, and those in it. With one of three voters out, etcd allows only a promotion or that voter's removal.
+CHANGES_OF_MEMBERS = (
+    (("add_learner",), ("promote",)),
+    (("add_learner",), ("promote", "remove")),
+    ((), ("add_learner",)),
+    ((), ("add_learner", "wait", "promote")),
+    ((), ("add_voter",)),
+    ((), ("remove",)),
+    ((), ("move_leader",)),
+)
 
 
 class Failure(NamedTuple):
@@ -60,6 +71,32 @@ def draw_schedule(seed: int) -> Schedule:
         steps.append(Step(kind=stream.choice(kinds), target=stream.choice(targets), key=stream.below(keys_count), pace=pace))
     member_count = stream.choice((1, 2, 3, 3, 3, 3, 4, 5))
     return Schedule(seed, member_count, _draw_settings(stream), tuple(steps))
+
+
+def draw_overlapping_schedule(seed: int) -> Schedule:
+    """Generate a schedule in which members change, and any requests are sent, while a member or a link is out.
+
+    A scene's outage otherwise has only the scene's own requests, and an independent change of members seldom falls into one.
+    """
+    schedule = draw_schedule(seed)
+    stream = Stream(seed, "overlaps")
+    steps = [Step("wait", pace=MS_2500)] * 3  # etcd changes its voters only once they have been connected for 5 s
+    for step in (*lagging_member(stream), *schedule.steps, *lagging_member(stream)):
+        if step.kind in OUTAGES and stream.below(4):
+            before, during = stream.choice(CHANGES_OF_MEMBERS)
+            steps += [Step(kind, pace=MS_150) for kind in before]
+            steps.append(step)
+            for kind in (*during, stream.choice(OPERATIONS)):
+                steps.append(Step(kind, _target_of(stream, kind), stream.below(KEY_COUNT), stream.choice((MS_20, MS_150))))
+        else:
+            steps.append(step)
+    knobs = schedule.knobs._replace(snapshot_count=stream.choice((5, 5, 15)), catch_up_count=stream.choice((0, 3)))
+    return Schedule(seed, stream.choice((3, 4, 5, 5)), knobs, tuple(steps))
+
+
+def _target_of(stream: Stream, kind: str) -> int:
+    """Any member may be removed. Other requests go through the client that knows all members, which gets past the outage."""
+    return stream.below(TARGET_COUNT) if kind == "remove" else 0
 
 
 def _random_subset(stream: Stream, kinds: tuple[T, ...], one_in: int) -> list[T]:

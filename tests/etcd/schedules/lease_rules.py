@@ -9,8 +9,8 @@ from kubesim.etcd.clock import PPM_DENOMINATOR
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NORMAL, Entry
 from kubesim.kernel.time import SECOND
-from kubesim.quorum.checks.observer import StepChecks
 from kubesim.quorum.checks.rules import require
+from tests.etcd.schedules.saved_states import SavedStateChecks
 
 SKEW_PPM_MAX = 50_000
 # How much too early a lease may expire. A deposed leader may renew leases for two more election timeouts, whereas a new leader extends
@@ -18,8 +18,8 @@ SKEW_PPM_MAX = 50_000
 EARLY_EXPIRY_NS_MAX = SECOND
 
 
-class LeaseChecks(StepChecks):
-    """Adds this rule to the checks of ``Quorum(debug=True)``. ``reference`` is the checker's own copy of etcd's state."""
+class LeaseChecks(SavedStateChecks):
+    """Adds this rule to the checks of each step. ``reference`` is the checker's own copy of etcd's state."""
 
     def __init__(self) -> None:
         super().__init__()

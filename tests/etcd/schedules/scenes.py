@@ -111,7 +111,7 @@ def _killed_in_flight(stream: Stream) -> Iterator[Step]:
     yield Step("restart", 0, 0, stream.choice((MS_150, MS_1000)))
 
 
-def _lagging_member(stream: Stream) -> Iterator[Step]:
+def lagging_member(stream: Stream) -> Iterator[Step]:
     """A member with an open watch falls so far behind that it needs a snapshot. Some of what it missed may be compacted."""
     member = 1 + stream.below(TARGET_COUNT - 1)
     yield Step("watch", member, stream.below(KEY_COUNT), MS_1)
@@ -131,5 +131,5 @@ SCENES: tuple[Callable[[Stream], Iterator[Step]], ...] = (
     _minority,
     _power_cut,
     _killed_in_flight,
-    _lagging_member,
+    lagging_member,
 )

@@ -6,7 +6,10 @@ from kubesim._core.etcd.backend import FILE_BYTES_MIN, stored_bytes
 from kubesim.etcd.api.context import Call
 from kubesim.etcd.api.watch_stream import WatchStream
 from kubesim.etcd.auth.errors import InvalidToken, UserEmpty
+from kubesim.etcd.membership import Members
 from kubesim.quorum.checks.reference import comparable_response
+from kubesim.server.etcd.recovery import _newest_snapshot
+from tests.etcd.schedules.saved_states import Membership, content_of
 
 
 def as_root(server, method, **message):
@@ -20,15 +23,25 @@ def as_root(server, method, **message):
 def replicated_view(server):
     """What all members agree on, read at once and so in the middle of any sliced work."""
     member, state = server.member, server.member.state
-    dump = state.dump()
-    assert state.backend.used_bytes == FILE_BYTES_MIN + stored_bytes(dump.records), f"{server} miscounts its bytes in use"
+    assert state.backend.used_bytes == FILE_BYTES_MIN + stored_bytes(state.store.dump()), f"{server} miscounts its bytes in use"
     return {
-        **dump._asdict(),
-        "records": comparable_response(dump.records),
+        **content_of(state),  # a part that the dump leaves out would be missing on all sides
         "events": watched_events(server),
         "members": member.members.dump(),
         "voters": member.node.raft.tracker.config.conf_state(),
     }
+
+
+def check_configurations(server):
+    """Raft's voters and learners are those of the list of members: now, in the next snapshot, and in the one on disk."""
+    member = server.member
+    expected = Membership.of(member.members).conf_state()
+    assert member.node.raft.tracker.config.conf_state() == expected, server
+    assert member._conf_state == expected, server
+
+    saved = _newest_snapshot(server.directory)
+    if saved.index:
+        assert saved.conf_state == Membership.of(Members(*saved.data.members)).conf_state(), server
 
 
 def watched_events(server):

@@ -1,6 +1,7 @@
 """What an etcd member adds to Raft.
 
 - Under drawn schedules of requests and faults, with small messages and logs, every rule of ``Quorum.check`` holds, and the cluster heals.
+- That also holds if members change during outages. After each step, a member and its disk have the state of the committed log.
 - The compiled loop of Readys sends what its reference sends, at the same times.
 - A linearizable read waits for a round that began after it, and then until that round's index is applied.
 - A member that is cut off answers no kind of read, unless the read is serializable.
@@ -10,6 +11,7 @@
 - A learner serves only serializable reads, never leads, and is promoted only when it has caught up.
 """
 
+from collections import Counter
 from contextlib import suppress
 from random import Random
 from types import SimpleNamespace
@@ -27,10 +29,11 @@ from kubesim.kernel import SECOND, Kernel
 from kubesim.quorum.checks.watches import WatchRecord
 from tests.etcd.cluster.conftest import World
 from tests.etcd.reference.ready_loop import ReadyLoop
-from tests.etcd.schedules.drawing import draw_schedule
-from tests.etcd.schedules.schedules import Undecided, run_schedule, trace_of
+from tests.etcd.schedules.drawing import draw_overlapping_schedule, draw_schedule
+from tests.etcd.schedules.saved_states import SNAPSHOT_ACROSS_A_CHANGE
+from tests.etcd.schedules.schedules import Run, Undecided, run_schedule, trace_of
 from tests.property.etcd.steps import outcome, swarm
-from tests.property.seeded import for_seeds
+from tests.property.seeded import for_seeds, repeats_one_seed
 
 READS = (("get", b"a"), ("range", b"a"), ("count", b"a"), ("txn", TxnRequest(success=(RangeRequest(b"a"),))))
 
@@ -39,6 +42,20 @@ READS = (("get", b"a"), ("range", b"a"), ("count", b"a"), ("txn", TxnRequest(suc
 def test_a_schedule_of_requests_and_faults_breaks_no_rule(seed):
     with suppress(Undecided):
         run_schedule(draw_schedule(seed))
+
+
+def test_the_same_holds_if_members_change_during_outages():
+    reached = Counter()
+
+    @for_seeds(50)
+    def check(seed):
+        run = Run(draw_overlapping_schedule(seed))
+        with suppress(Undecided):
+            run.run()
+        reached.update(run.checks.reached)
+
+    check()
+    assert reached[SNAPSHOT_ACROSS_A_CHANGE] or repeats_one_seed()
 
 
 @for_seeds(8)
