@@ -15,7 +15,7 @@ from kubesim.etcd.raft import NORMAL, ConfState, Entry, Message, Snapshot
 from kubesim.etcd.state import State
 from kubesim.quorum.checks.observer import StepChecks
 from kubesim.quorum.checks.reference import comparable_record
-from kubesim.quorum.checks.rules import require
+from kubesim.quorum.checks.rules import Broken
 
 SNAPSHOT_ACROSS_A_CHANGE = "a member receives a snapshot with other members than it knew"
 
@@ -158,8 +158,8 @@ class SavedStateChecks(StepChecks):
 
         first_index = max(storage.first_index, snapshot.index + 1)
         counted = storage.entries(first_index, storage.last_index + 1)
-        _require_equal(subject, "entries", [entry for entry in entries if entry.index >= first_index], list(counted))
-        _require_equal(subject, "term and vote", hard_state[:2], storage.hard_state[:2])
+        _require_equal(subject, "entries", [entry for entry in entries if entry.index >= first_index], list(counted), rule="S9")
+        _require_equal(subject, "term and vote", hard_state[:2], storage.hard_state[:2], rule="S9")
 
         # A kill keeps the records that are not synced yet, and with them a later commit index.
         _, entries, hard_state = replay(disk.records)
@@ -177,6 +177,6 @@ class SavedStateChecks(StepChecks):
         _require_equal(subject, "state", content_of_snapshot(snapshot), expected.content)
 
 
-def _require_equal(subject: str, part: str, found: Any, expected: Any) -> None:
-    if found != expected:  # the message is costly
-        require(False, "K10", f"{subject} has the {part} {found}; expected {expected}")
+def _require_equal(subject: str, part: str, found: Any, expected: Any, rule: str = "K10") -> None:
+    if found != expected:
+        raise Broken(rule, f"{subject} has the {part} {found}; expected {expected}")
