@@ -1,18 +1,19 @@
 """Preemption decides the same with the compiled victim selection as with a trial on every node."""
 
 from random import Random
-
-import pytest
+from unittest.mock import patch
 
 from bench import shapes
 from kubesim.scheduler import SchedulingEngine
+from kubesim.scheduler.preemption import dry_runs, nominations
+from tests.property.seeded import for_seeds
 from tests.scheduler.test_backlog import random_pod
-
-pytestmark = pytest.mark.slow
+from tests.scheduler.test_simple_pods import NoCompiledCycle
 
 
 def decisions(seed):
     rng, engine = Random(seed), SchedulingEngine()
+    engine.placers["default-scheduler"].compiled = NoCompiledCycle()
     for node in shapes.nodes(8, rng):
         engine.add_node(node)
     budget = {"metadata": {"name": "c", "namespace": "default"}, "spec": {"selector": {"matchLabels": {"team": "c"}}}}
@@ -33,13 +34,18 @@ def decisions(seed):
 
 def described(found):
     candidates = [*found.candidates, *found.best, found.chosen] if found else []
-    return [(each.node_name, each.violation_count, [victim.key for victim in each.victims]) for each in candidates]
+    return [(each.node_name, each.ranking_key(), [victim.key for victim in each.victims]) for each in candidates]
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_candidates_victims_and_messages_equal_the_reference(seed, monkeypatch):
+@for_seeds(3)
+def test_candidates_victims_and_messages_equal_the_reference(seed):
+    """The compiled cycle tells only its choice, and would be the same on both sides. So it is off."""
     compiled = decisions(seed)
-    for module in ("dry_runs", "nominations"):
-        monkeypatch.setattr(f"kubesim.scheduler.preemption.{module}.interfering_rows", lambda *_: None)
-    assert compiled == decisions(seed)
-    assert sum(bool(candidates) for *_, candidates in compiled) > 20
+    with (
+        patch.object(dry_runs, "interfering_rows", return_value=None),
+        patch.object(nominations, "interfering_rows", return_value=None),
+        patch.object(dry_runs, "try_on_table", wraps=dry_runs.try_on_table) as reference,
+    ):
+        assert compiled == decisions(seed)
+    preemption_count = sum(bool(candidates) for *_, candidates in compiled)
+    assert reference.call_count >= preemption_count / 2 > 0, "the reference has hardly run"

@@ -4,8 +4,8 @@ Filter plugins use the Pod's real requests. Score plugins use its *non-zero* req
 without a cpu or memory request gets a default.
 
 Upstream computes non-zero requests in two places: for the Pod that is being scored, and for the Pods that are already on a node. The
-results differ only with pod-level requests (``spec.resources``). A Pod on a node then gets a default only if neither the Pod nor any of its
-containers requests that resource.
+results differ only with pod-level requests (``spec.resources``). A Pod on a node then gets a default only if that resource is in none of
+its own requests, its containers' requests and its overhead.
 
 Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/noderesources/resource_allocation.go.
 """
@@ -58,9 +58,8 @@ def requests_of(spec: Object) -> PodRequests:
 
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:
     """Return the non-zero requests that a Pod with the pod-level requests ``pod_level`` adds to its node."""
-    containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
-    requested_names = {name for container in containers for name in own_requests(container)}
-    missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested_names and name not in pod_level}
+    requested = pod_requests(spec)
+    missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested}
     used = aggregate_containers(spec, lambda container: {**missing, **own_requests(container)})
     used.update({name: amount for name, amount in pod_level.items() if is_pod_level(name)})
     for name, amount in amounts_of(spec.get("overhead")).items():
