@@ -5,8 +5,9 @@ The claims, each with the file in ``ha/`` that asserts it:
 1. No response is older than one that was given before its request, unless the request allows stale data (``clients.py``).
 2. No acknowledged write is lost, no refused write is executed, and a watch skips and repeats nothing (``clients.py``).
 3. An apiserver refuses a watch only if its revision is compacted, or after waiting for that revision (``watch_requests.py``).
-4. After each recovery, every informer, apiserver and etcd member has what was committed (``caches.py``).
-5. No two objects get the same uid (``history.py``), node port or cluster IP (``allocations.py``), and a crash loses none.
+4. After each recovery, every informer, apiserver and etcd member has the whole records that were committed (``caches.py``).
+5. No write undoes a binding, a deletion or a generation, and only Events expire (``writes.py``). No two objects get the same uid, node
+   port or cluster IP (``allocations.py``), and a crash loses none.
 6. Each component has at most one acting leader, which steps down before its Lease can be taken (``leaders.py``). If an administrator
    deletes or edits the Lease, a second leader may act only until the renew deadline of the first.
 7. A load balancer follows its health checks and its algorithm (``balancers.py``).

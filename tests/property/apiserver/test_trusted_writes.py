@@ -17,6 +17,7 @@ from tests.apiserver.test_routes import GROUP
 from tests.apiserver.test_routes import policy as admission_policy
 from tests.cluster.test_storage import claim, driver, user
 from tests.controllers.refusal_scenarios import make
+from tests.property.ha.writes import whole
 
 pytestmark = pytest.mark.slow
 
@@ -143,7 +144,7 @@ def run(seed, control_planes, debug=False, reads=False, has_rules=False, preempt
         except ManifestError:
             assert has_rules or preempts  # a quota may refuse the preemptor
     cluster.run_for("8m")
-    return cluster.digest, reviews, [(record.key, record.value) for record in cluster.parts.store.range(b"/registry/", b"/registry0").kvs]
+    return cluster.digest, reviews, list(map(whole, cluster.parts.store.range(b"/registry/", b"/registry0").kvs))
 
 
 @pytest.mark.parametrize(("seed", "control_planes"), [(seed, 3 if seed % 4 == 3 else 1) for seed in range(8)])

@@ -1,6 +1,7 @@
 """On three control planes, a trusted write that skips its handler behaves as one that runs it, whatever its put meets.
 
-1. Under drawn faults, a run has the history, the objects and the number of kernel events that it has with ``debug=True``.
+1. Under drawn faults, a run has the whole records in etcd and the number of kernel events that it has with ``debug=True``.
+   Each write keeps the rules of ``ha/writes.py``.
 2. After any number of conflicts, a write has sent the same requests to etcd and gets the same response.
 """
 
@@ -21,6 +22,7 @@ from kubesim.apiserver.verbs.update import TRIES_MAX
 from kubesim.kernel import Kernel
 from kubesim.testing import builders
 from tests.property.apiserver.test_trusted_writes import admission_rule, change, preempt, start
+from tests.property.ha.writes import CheckedWrites, whole
 from tests.property.seeded import for_seeds
 
 # What a put may meet, and a fault on its apiserver's host that can cause it.
@@ -40,6 +42,8 @@ def run(seed, debug):
     cluster = Cluster(nodes=3, seed=seed, control_planes=3, debug=debug, **options)
     for process in cluster.parts.apiservers.values():
         process.server.fields.is_on = seed % 3 == 0  # as behind a server
+    writes = CheckedWrites(cluster.parts.store)
+    changes = []
     cluster.apply(start(rng))
     routes = cluster.run_for("1s").write_routes()  # a restarted apiserver counts from 0
     faults = [*FAULTS.values(), rng.choice(OTHER_FAULTS)]
@@ -53,10 +57,9 @@ def run(seed, debug):
         prefix = "etcd" if options["etcd_members"] and fault.get("component") == "etcd" else "master"
         for host in rng.sample([1, 2, 3], rng.randint(1, 3)):
             cluster.inject(**fault, host=f"{prefix}-{host}", duration=rng.choice(["50ms", "2s", "12s"]))
-        cluster.run_for("15s")
-    cluster.run_for("1m")
-    objects = [(record.key, record.value) for record in cluster.parts.store.range(b"/registry/", b"/registry0").kvs]
-    return (cluster.digest, cluster.kernel.dispatched_count, objects), routes
+        changes += writes.read(cluster.run_for("15s").parts.store)
+    changes += writes.read(cluster.run_for("1m").parts.store)
+    return (cluster.digest, cluster.kernel.dispatched_count, list(map(whole, changes))), routes
 
 
 def check_both_routes(seed):
@@ -68,7 +71,6 @@ def check_both_routes(seed):
     assert debug_routes.pipeline[DECLINED] > 0
 
 
-@pytest.mark.slow
 @for_seeds(2)
 def test_both_routes_give_the_same_run_under_faults(seed):
     check_both_routes(seed)

@@ -16,58 +16,17 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from kubesim.apiserver.requests import WatchEvent, create
-from kubesim.cluster.cluster import Cluster
-from kubesim.kernel.time import SECOND, parse_time
+from kubesim.kernel.time import SECOND
 from kubesim.selftest.failover import Prober
 from kubesim.testing import ClusterMachine, builders
 from tests import tally
+from tests.property.ha.writes import CheckedWrites
 
 pytestmark = pytest.mark.slow
 
 EXAMPLES = int(os.environ.get("KUBESIM_MASTERS_EXAMPLES", "10"))  # more for a long run
 HEALED_NS_MAX = 2 * 60 * SECOND  # a connection is found dead, a Lease runs out, an event that was lost is asked for: half a minute each
 WRITES_A_STEP = 12
-
-
-class History:
-    """etcd's changes as they come, judged one by one."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
-        self.seen = 0
-        self.nodes: dict[str, str] = {}  # uid of a Pod -> node
-        self.keys: dict[str, bytes] = {}  # uid -> key
-        self.holders: dict[bytes, tuple[str, int]] = {}  # Lease -> who held it, until when
-        self.count = 0
-
-    def read(self) -> None:
-        """Take what is new."""
-        store = self.cluster.parts.etcd.store
-        for change in store.changes(max(self.seen, store.compact_revision, 0)):
-            self.count += 1
-            if change.is_delete:
-                old = None if change.previous is None else change.previous.value
-                if isinstance(old, dict) and "metadata" in old:
-                    assert not old["metadata"].get("finalizers"), f"{change.key!r} went away with its finalizers"
-            elif isinstance(change.value, dict) and "metadata" in change.value:
-                self.judge(change.key, change.value, change.revision)
-        self.seen = store.revision
-
-    def judge(self, key: bytes, obj: Any, revision: int) -> None:
-        """One object as it was written."""
-        metadata = obj["metadata"]
-        assert metadata["resourceVersion"] in ("", str(revision)), f"{key!r} says {metadata['resourceVersion']} at {revision}"
-        assert self.keys.setdefault(metadata["uid"], key) == key, f"{key!r} has the uid of {self.keys[metadata['uid']]!r}"
-        assert sum(bool(owner.get("controller")) for owner in metadata.get("ownerReferences", ())) <= 1
-        if obj.get("kind") == "Pod" and obj["spec"].get("nodeName"):
-            node = obj["spec"]["nodeName"]
-            assert self.nodes.setdefault(metadata["uid"], node) == node, f"{key!r} is bound twice"
-        if obj.get("kind") == "Lease" and metadata["namespace"] == "kube-system":
-            spec = obj["spec"]
-            holder, renewed_ns = spec.get("holderIdentity") or "", parse_time(spec["renewTime"])
-            old, until_ns = self.holders.get(key, ("", 0))
-            assert holder == old or not old or renewed_ns >= until_ns, f"{holder} took {key!r} of {old} before its time was over"
-            self.holders[key] = (holder, renewed_ns + spec["leaseDurationSeconds"] * SECOND)
 
 
 class Reader:
@@ -101,7 +60,8 @@ class Quorum(ClusterMachine):
     fault_kinds = ("fail-host", "pause-host", "isolate-host", "slow-host", "cut-link", "crash", "lose-quorum")
 
     def setup(self):
-        self.history, self.prober, self.reader = History(self.cluster), Prober(self.cluster), Reader()
+        self.change_count = 0
+        self.history, self.prober, self.reader = CheckedWrites(self.cluster.parts.etcd.store), Prober(self.cluster), Reader()
         self.cluster.parts.link("reader").subscribe("configmaps", self.reader)
         self.cluster.parts.link("user").send(create("deployments.apps", "default", builders.deployment("web", 3)))
 
@@ -109,7 +69,10 @@ class Quorum(ClusterMachine):
     def pass_time(self, seconds):
         """Time passes only under load."""
         self.prober.run(WRITES_A_STEP, seconds * SECOND // WRITES_A_STEP)
-        self.history.read()
+        self.read_history()
+
+    def read_history(self):
+        self.change_count += len(list(self.history.read(self.cluster.parts.etcd.store)))
 
     def heal(self):
         self.pass_time(6)
@@ -118,12 +81,12 @@ class Quorum(ClusterMachine):
 
     def check_converged(self):
         super().check_converged()
-        cluster, history, prober, reader = self.cluster, self.history, self.prober, self.reader
-        history.read()
+        cluster, prober, reader = self.cluster, self.prober, self.reader
+        self.read_history()
         assert cluster.kernel.now_ns - self.healed_ns <= HEALED_NS_MAX
         assert cluster.get("Deployment", "web")["status"]["availableReplicas"] == 3
         assert prober.lost() == []
-        assert history.count > 0
+        assert self.change_count > 0
         cluster.run_for("1m")  # a reader whom nobody waits for hears of a lost event by its next ping
         stored = cluster.parts.apiserver.peek_all("configmaps")
         assert reader.known == {each["metadata"]["name"]: int(each["metadata"]["resourceVersion"]) for each in stored}

@@ -4,7 +4,8 @@ from kubesim.api.meta import key_of, uid_of
 from kubesim.apiserver.process import ALL_KEYS
 from kubesim.client.informer import Informer, InformerFactory, reads_fields
 from kubesim.client.leader_election import LEASES
-from tests.property.ha.history import ELECTION_LEASES, TIERS, version_of
+from tests.property.ha.history import TIERS, version_of
+from tests.property.ha.writes import ELECTION_LEASES, whole
 
 
 @reads_fields("metadata.labels")
@@ -54,27 +55,32 @@ def start_informers(link):
     factory.when_synced(on_synced)
 
 
-def check_informers(plane):
-    """All informers, also those of leaders and kubelets, have the stored objects. Leases never rest, and are left out."""
+def check_informers(plane, history):
+    """All informers, also those of leaders and kubelets, have the whole committed objects. Leases never rest, and are left out."""
     for link in plane.links:
         for watch in link._subscriptions.values():
             if isinstance(watch.subscriber, Informer) and watch.resource != LEASES:
-                stored = _versions(plane.apiserver.peek_all(watch.resource))
-                assert _versions(watch.subscriber.objects.values()) == stored, f"{link.host} has a wrong cache of {watch.resource}"
+                cached = _by_key(watch.subscriber.objects.values())
+                assert cached == _by_key(history.as_served(watch.resource)), f"{link.host} has a wrong cache of {watch.resource}"
 
 
 def check_stores(plane, history):
-    """Each etcd member and each apiserver has every write that was ever seen to be committed."""
-    stores = {host: machine.member.state.store for host, machine in plane.etcd_cluster.machines.items()}
+    """Each etcd member and each apiserver has the whole record of every committed write, and each member its lease."""
+    states = {host: machine.member.state for host, machine in plane.etcd_cluster.machines.items()}
+    stores = {host: state.store for host, state in states.items()}
     stores |= {process.host: process.server.store for process in plane.apiservers.values()}
-    committed = _revisions(history.records.values())
+    committed = _whole_records(history.records.values())
     for host, store in stores.items():
-        assert _revisions(store.range(*ALL_KEYS).kvs) == committed, f"{host} differs from what was committed"
+        assert _whole_records(store.range(*ALL_KEYS).kvs) == committed, f"{host} differs from what was committed"
+
+    leased_keys = {(record.lease, key) for key, record in history.records.items() if record.lease}
+    for host, state in states.items():
+        assert {(lease, key) for lease in state.leases.by_id for key in state.leases.keys(lease)} == leased_keys, f"{host} has other leases"
 
 
-def _versions(objects):
-    return {key_of(obj): obj["metadata"]["resourceVersion"] for obj in objects}
+def _by_key(objects):
+    return {key_of(obj): obj for obj in objects}
 
 
-def _revisions(records):
-    return {each.key: each.mod_revision for each in records if not each.key.startswith(ELECTION_LEASES)}
+def _whole_records(records):
+    return {each.key: whole(each) for each in records if not each.key.startswith(ELECTION_LEASES)}

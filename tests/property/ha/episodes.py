@@ -9,9 +9,9 @@ from kubesim.client.leader_election import LEASES
 from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
 from kubesim.testing import builders
 from tests.cluster.specimens import definition
-from tests.property.ha.history import ADMINISTRATOR
 from tests.property.ha.leaders import COMPONENTS
 from tests.property.ha.scene import DEPOSED_SECONDS, FAILOVER_SECONDS, RECOVERY_SECONDS
+from tests.property.ha.writes import ADMINISTRATOR
 
 BALANCERS = ("lb-1", "lb-2")
 OUTAGES = ("fail-host", "pause-host", "isolate-host")

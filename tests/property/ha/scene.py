@@ -193,7 +193,7 @@ class Scene:
         self.expect("all redundancy is back", RECOVERY_SECONDS, self._is_redundant)
         self.converge()
         self.workload.check_converged()
-        check_informers(self.plane)
+        check_informers(self.plane, self.history)
         self.wait(50)  # a member that no apiserver watches may learn of a commit last
         check_stores(self.plane, self.history)
         self.allocations.contest_new_numbers()
