@@ -1,10 +1,11 @@
 """Checks the leases of a simulated etcd cluster: L1, a revocation is atomic, and L3, a lease lasts its TTL.
 
 L3 is measured on the clock of the leader that renewed the lease, so it holds under any drift. As in etcd, a deposed leader may still
-acknowledge a renewal that the new leader never sees; such a renewal does not count.
+acknowledge a renewal that the new leader never sees; such a renewal does not count. Also as in etcd, an expiry names only a lease's
+ID. If a client revokes the lease and grants the ID again while the expiry is in flight, it ends the new lease, which breaks no rule.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from typing import NamedTuple
 
 from kubesim._core.store.records import Change
@@ -35,6 +36,9 @@ class LeaseRules:
         self._checked_index = reference.applied_index
         self._term = 0  # the last term whose leader has taken over the leases
         self._last_renewals: dict[int, _Renewal] = {}  # by lease
+        # By term and lease, for each expiry in flight, oldest first: the index that the leader had applied when it proposed the expiry.
+        self._expiries: dict[tuple[int, int], list[int]] = defaultdict(list)
+        self._end_indexes: dict[int, int] = {}  # by ID, the index of the entry that has ended the last lease
         # Counted from the store's changes, since a lease's own list of keys may be wrong.
         self._key_counts = Counter(record.lease for record in reference.state.store.range(b"\0", b"\0").kvs)
 
@@ -42,6 +46,10 @@ class LeaseRules:
         """Record a leader's renewal of a lease."""
         self.renewals[id(request)] = request
         self._restart(member, request.lease)
+
+    def expiring(self, member: Member, lease_id: int) -> None:
+        """Record a leader's proposal to revoke an expired lease."""
+        self._expiries[member.node.raft.term, lease_id].append(member.applied_index)
 
     def applied(self, member: Member, entry: Entry, response: object) -> None:
         """Check an entry that a member and the reference have applied. Raises Broken."""
@@ -68,17 +76,29 @@ class LeaseRules:
         lease = _revoked_lease(request)
         key_count = self._key_counts[lease] if lease else 0
         self._count_keys(changes)
-        if not lease or lease in self._reference.state.leases:  # the revocation may have been refused
+        if not lease:
             return
+        is_expiry = entry.data.number is None  # no client has asked for this revocation
+        is_for_earlier_lease = is_expiry and self._take_expiry(entry, lease) < self._end_indexes.get(lease, 0)
+        if lease in self._reference.state.leases:  # the revocation was refused
+            return
+        self._end_indexes[lease] = entry.index
         revision_count = len({change.revision for change in changes})
         require(revision_count == bool(key_count), "L1", f"revoking {lease:x} takes {revision_count} revisions for {key_count} keys")
         require(not self._key_counts.pop(lease, 0), "L1", f"the revoked lease {lease:x} leaves keys behind")
         require(len(changes) == key_count, "L1", f"revoking {lease:x} changes {len(changes)} keys, but it had {key_count}")
         renewal = self._last_renewals.pop(lease, None)
-        if renewal is not None and entry.data.number is None:  # no client has asked for this revocation
+        if renewal is not None and is_expiry and not is_for_earlier_lease:
             lived_ns = renewal.leader.clock.now_ns - renewal.reading_ns
             text = f"lease {lease:x} of {renewal.ttl_seconds} s ends {lived_ns / SECOND:.3f} s after its last renewal"
             require(lived_ns >= renewal.ttl_seconds * SECOND, "L3", text)
+
+    def _take_expiry(self, entry: Entry, lease: int) -> int:
+        """Return the index that the leader had applied when it proposed this expiry, or the entry's own if no leader of its term did."""
+        oldest, *later = self._expiries.pop((entry.term, lease), [entry.index])
+        if later:
+            self._expiries[entry.term, lease] = later
+        return oldest
 
     def _count_keys(self, changes: list[Change]) -> None:
         for change in changes:

@@ -79,7 +79,8 @@ class Checks:
         """Ignore a Raft message that the member sends. ``StepChecks`` checks it."""
 
     def expiring(self, member: Member, lease_id: int) -> None:
-        """Ignore the member's proposal to revoke an expired lease."""
+        """Record the member's proposal to revoke an expired lease."""
+        self.leases.expiring(member, lease_id)
 
     def renewed(self, member: Member, request: KeepAlive) -> None:
         """Record the renewal of a lease."""
