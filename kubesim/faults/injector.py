@@ -53,7 +53,7 @@ class Injector:
         kernel = self.target.kernel
         self._scheduled[self._count] = fault
         if fault.at_ns <= HORIZON_NS:
-            kernel.at(kernel.now_ns + fault.at_ns, self._begin, fault, self._count)
+            kernel.at(kernel.now_ns + fault.at_ns, self._begin_scheduled, self._count)
         return self._count
 
     def start(self, document: Mapping[str, Any]) -> list[int]:
@@ -69,8 +69,11 @@ class Injector:
         self._begin(fault, self._count)
         return self._count
 
+    def _begin_scheduled(self, number: int) -> None:
+        if number in self._scheduled:  # otherwise it was cancelled
+            self._begin(self._scheduled.pop(number), number)
+
     def _begin(self, fault: Fault, number: int) -> None:
-        fault = self._scheduled.pop(number, fault)  # ``limit_scheduled`` may have replaced it
         for listener in self.on_begin:
             listener()
         self._log_event(fault, "begins", number)
@@ -122,6 +125,14 @@ class Injector:
         for number, fault in self._scheduled.items():
             if not _ends_by_itself(fault):
                 self._scheduled[number] = fault._replace(duration_ns=0)
+
+    def cancel_scheduled(self) -> None:
+        """Drop the faults that have yet to begin."""
+        self._scheduled.clear()
+
+    def scheduled(self) -> set[int]:
+        """The numbers of the faults that have yet to begin."""
+        return set(self._scheduled)
 
     def active(self) -> dict[int, Fault]:
         """The faults that have begun and can still be ended, by number."""

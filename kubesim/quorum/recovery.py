@@ -1,5 +1,7 @@
 """How a test of a quorum's clients ends its faults: ``QuorumMachine`` and ``explore_quorum`` share it."""
 
+from collections.abc import Callable
+
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.quorum.membership import ADMIN
@@ -17,8 +19,11 @@ def wait_for_faults(quorum: Quorum, faults_end_ns: int) -> None:
         quorum.run_for(Nanoseconds(wait_ns))
 
 
-def recover(quorum: Quorum, faults_end_ns: int = 0) -> None:
-    """Call ``wait_for_faults``, and end all other faults. Then wait for a leader, and for all members to catch up."""
+def recover(quorum: Quorum, faults_end_ns: int = 0, is_disturbed: Callable[[], bool] = lambda: False) -> None:
+    """Call ``wait_for_faults``, and end all other faults. Then wait for a leader, and for all members to catch up.
+
+    That wait also ends once ``is_disturbed`` says that a further fault has begun.
+    """
     wait_for_faults(quorum, faults_end_ns)
     quorum.heal()
     revision = max(quorum.status(name).revision for name in quorum.members)
@@ -27,7 +32,7 @@ def recover(quorum: Quorum, faults_end_ns: int = 0) -> None:
         statuses = [quorum.status(name) for name in quorum.members]
         return quorum.leader is not None and all(each.revision >= revision for each in statuses)
 
-    quorum.run_until(has_recovered, RECOVERY_TIMEOUT)
+    quorum.run_until(lambda quorum: is_disturbed() or has_recovered(quorum), RECOVERY_TIMEOUT)
     for host in quorum._environment.client_hosts.values():
         host.reopen_watches()  # detecting a dead watch would take up to 30 s
 

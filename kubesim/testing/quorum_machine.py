@@ -30,6 +30,7 @@ TIME_STEPS = ("1s", "100ms", "2ms", "4s")
 WARM_UP = "100ms"  # before the first step, so that the first fault finds the functions at work
 SEED_MAX = 255  # a seed changes only small delays, and shrinking a large one takes many runs
 AIM_TIMEOUT_NS = 3 * SECOND  # how long a step waits for its aimed fault to hit; after that the fault stays aimed
+LATE_FAULT_NS_MAX = 600 * SECOND  # ``heal`` waits this long for the end of a fault that has begun meanwhile
 CLIENT_HOST = "quorum-machine"  # the simulated host from which the state machine sends its own requests
 VOTERS_MIN = 3  # needed for a removal; with two, the remaining voter may never learn of it, and would wait for a majority forever
 
@@ -200,17 +201,36 @@ class QuorumMachine(HealingMachine, is_built_in=True):
     def heal(self) -> None:
         """Wait for the drawn faults to expire and end all others. Then wait for a leader and for all members to catch up.
 
-        Finally, run for ``settle_time``. If an aimed fault begins meanwhile, that time counts from its end.
+        Finally, run for ``settle_time``. If a fault begins meanwhile, aimed or with a later ``at``, that time counts from its end.
+        Such a fault is ended after ten minutes, and at once if it has no duration.
         """
-        wait_for_faults(self.quorum, self.__faults_end_ns)  # a fault that begins meanwhile must still have its effect
-        self.quorum.faults.limit_scheduled()
+        quorum = self.quorum
+        wait_for_faults(quorum, self.__faults_end_ns)  # a fault that begins meanwhile must still have its effect
+        quorum.faults.limit_scheduled()
+        late_faults = quorum.faults.scheduled()
+        # One try for each late fault, and one for the aimed ones. There is a limit, since a spawned function may aim faults without end.
+        for _ in range(len(late_faults) + 1):
+            if self.__try_to_settle():
+                return
+            quorum._environment.driver.run_until(lambda: late_faults.isdisjoint(quorum.faults.active()), LATE_FAULT_NS_MAX)
+        recover(quorum)
+        quorum.run_for(self.__settle_ns())
+
+    def __try_to_settle(self) -> bool:
+        """Let the quorum recover, and run for ``settle_time``. Return False as soon as a late or an aimed fault begins."""
         quorum = self.quorum
         healed_ns = quorum._environment.kernel.now_ns
-        recover(quorum)
-        # Most aimed faults begin at the response to the request that they have hit, and that may come only now.
-        if quorum._environment.driver.run_until(lambda: quorum._aiming.end_ns > healed_ns, self.__settle_ns()):
-            recover(quorum)
-            quorum.run_for(self.__settle_ns())
+        late_faults = quorum.faults.scheduled()
+
+        def has_late_fault_begun() -> bool:
+            return not late_faults <= quorum.faults.scheduled()
+
+        def is_disturbed() -> bool:
+            # Most aimed faults begin at the response to the request that they have hit, and that may come only now.
+            return has_late_fault_begun() or quorum._aiming.end_ns > healed_ns
+
+        recover(quorum, is_disturbed=has_late_fault_begun)
+        return not quorum._environment.driver.run_until(is_disturbed, self.__settle_ns())
 
     def __settle_ns(self) -> Nanoseconds:
         if self.settle_time is None:
@@ -219,6 +239,7 @@ class QuorumMachine(HealingMachine, is_built_in=True):
 
     def _kubesim_finish(self) -> None:
         self.heal()
+        self.quorum.faults.cancel_scheduled()  # ``check_converged`` may let time pass
         if self.quorum_options.get("record", True):  # ``check`` needs the recorded history of calls
             self.quorum.check()
         self._kubesim.check_converged()
