@@ -7,12 +7,13 @@ from kubesim.cluster.config import Duration
 def converge(cluster: Cluster, timeout: Duration = "1h", progress: OnProgress = None) -> bool:
     """Run until the cluster has converged, and return True. Return False if ``timeout`` passes while a CronJob is not suspended.
 
-    Under ``explore``, this is no step of the scenario. Raises NotConverged for a hot loop, and if no CronJob explains the timeout.
+    Under ``explore``, this is no step of the scenario. Raises NotConverged for a hot loop, for a flood of Pods, and if no CronJob
+    explains the timeout.
     """
     try:
         Cluster.run_until_converged(cluster, timeout, progress)
     except NotConverged as error:
-        if is_hot_loop(error) or not has_schedule(cluster):
+        if is_hot_loop(error) or is_flood(error) or not has_schedule(cluster):
             raise
         return False
     return True
@@ -26,3 +27,9 @@ def has_schedule(cluster: Cluster) -> bool:
 def is_hot_loop(error: NotConverged) -> bool:
     """Whether the run was stopped because a controller wrote without a pause."""
     return str(error).startswith("hot loop")
+
+
+def is_flood(error: NotConverged) -> bool:
+    """Whether the run was stopped because a controller created Pods as fast as a kubelet rejected them."""
+    headline, _, _ = str(error).partition("\n")
+    return " creates Pods without end: " in headline

@@ -22,12 +22,12 @@ from hypothesis.stateful import initialize, precondition, rule
 
 from kubesim.api import meta
 from kubesim.apiserver.server import ApiServer
-from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.cluster.cluster import REJECTIONS_MAX, Cluster, NotConverged
 from kubesim.cluster.config import Nodes
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import invariants, strategies
-from kubesim.testing.convergence import converge, has_schedule, is_hot_loop
+from kubesim.testing.convergence import converge, has_schedule, is_flood, is_hot_loop
 from kubesim.testing.endless_retries import RetryLimit
 from kubesim.testing.fault_reach import FaultReach, LastHits
 from kubesim.testing.generate.objects import HOSTNAME
@@ -181,9 +181,14 @@ class ClusterMachine(HealingMachine, is_built_in=True):
 
     @rule(duration=st.sampled_from(strategies.PAUSES))
     def pass_time(self, duration: str) -> None:
-        """Run the cluster for a while."""
+        """Run the cluster for a while. Raises NotConverged if a controller floods a kubelet with Pods that it rejects."""
         report_step("pass_time")
-        self.cluster.run_for(duration)
+        self.__run_for(duration)
+
+    def __run_for(self, duration: str) -> None:
+        # A flood has hundreds of Pods in each virtual second, so running to the end of the pause could take minutes.
+        with self.cluster.parts.kubelets.rejections.limited(REJECTIONS_MAX):
+            self.cluster.run_for(duration)
 
     @precondition(lambda self: self.fault_kinds is None or self.__reach.look_for_targets(self.fault_kinds))
     @rule(fault=st.runner().flatmap(lambda self: strategies.faults(self.cluster, self.fault_kinds)))
@@ -227,7 +232,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         report_step("remove_node")
         if self.__added_nodes:
             self.__end_faults()
-            self.cluster.run_for("15s")  # a registration still in flight would bring the node back
+            self.__run_for("15s")  # a registration still in flight would bring the node back
             name = self.__added_nodes.pop(0)
             if self.cluster.apiserver.peek("nodes", "", name):  # a lifecycle or the user's code may have removed it
                 self.cluster.remove_node(name)
@@ -241,7 +246,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         self.__end_faults()
         cluster.faults.limit_scheduled()
         if cluster.supervisor.controllers and self.__request_faults.is_waiting:
-            cluster.run_for("10s")  # give the request faults that are still armed a chance to hit a request
+            self.__run_for("10s")  # give the request faults that are still armed a chance to hit a request
         self.__request_faults.disarm()
         self.__reach.restart_programs_with_lost_events()
         for name in list(cluster.parts.kubelets.nodes):
@@ -282,7 +287,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
             try:
                 return converge(cluster, timeout)
             except NotConverged as error:
-                if is_hot_loop(error) or error is cluster.supervisor.last_failure:
+                if is_hot_loop(error) or is_flood(error) or error is cluster.supervisor.last_failure:
                     raise
                 # A ReplicaSet whose Pods a quota refuses rightly retries for ever. That counts as converged.
                 self.__is_held_back, unexplained = watch_retries(cluster)
@@ -305,7 +310,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         before = {} if is_from_dump(self.cluster) or has_schedule(self.cluster) else placeable_pods(self.cluster)
         if not before:
             return {}
-        self.cluster.run_for(LONGER_THAN_A_FLUSH)
+        self.__run_for(LONGER_THAN_A_FLUSH)
         self.__converge()
         return {key: node for key, node in placeable_pods(self.cluster).items() if key in before}
 
