@@ -63,7 +63,7 @@ def test_a_difference_that_a_timer_hides_is_named(minutes, waits):
 
 def test_a_controller_that_is_only_late_gets_no_warning():
     covered = explore(scenario_of(night_shift(30, False), "30s", "1h"), faults="crash", budget=0, nodes=1)
-    assert (covered.runs, covered.uncompared, covered.warnings) == (1, 0, {})
+    assert (covered.runs, covered.uncompared, covered.warnings) == (2, 0, {})
 
 
 def periodic(client, obj):

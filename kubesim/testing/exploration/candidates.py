@@ -47,11 +47,12 @@ def _plans_across_steps(trace: Trace, name: str, controller: Program) -> Iterato
     for write in trace.scenario_writes:
         writes_by_step.setdefault(write.step, []).append(write)
     write_points = [point for point in _points(trace, *api.WRITES) if point.request.user == name]
-    # Use the steps in which the scenario wrote something, once the last fault has hit and the controller has started.
+    # Use the steps in which something has changed, once the last fault has hit and the controller has started.
     first_step = max(trace.last_fault_step + 1, trace.first_steps.get(name, trace.step))
     steps = [step for step in writes_by_step if step >= first_step]
-    yield from ((Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in steps)
-    yield from ((Injection("restart", name, after=step),) for step in steps)
+    waiting_steps = [step for step in trace.waiting_steps if step >= first_step]
+    yield from _plans_with_restart(name, steps)
+    yield from _plans_with_restart(name, waiting_steps[::-1])  # the last wait first, since it has the changes of all before it
     if name in trace.stale_readers:  # it lists or watches with resourceVersion=0, and so accepts stale data
         for step in steps:
             yield from _plans_with_stale_restart(trace, write_points, step)
@@ -62,6 +63,11 @@ def _plans_across_steps(trace: Trace, name: str, controller: Program) -> Iterato
         yield from _plans_until_deletion(trace, write_points)
         yield from _plans_with_unseen_edit(trace, name, writes_by_step)
         yield from _plans_with_unseen_create(trace, name)
+
+
+def _plans_with_restart(name: str, steps: list[int]) -> Iterator[Plan]:
+    yield from ((Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in steps)
+    yield from ((Injection("restart", name, after=step),) for step in steps)
 
 
 def _points(trace: Trace, *verbs: str) -> list[FaultPoint]:

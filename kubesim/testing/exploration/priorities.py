@@ -92,6 +92,8 @@ def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, s
         return PLAUSIBLE, family
     if point is not None and fault.kind == api.CRASH_AFTER and fault.through == point.step + 1:
         return (LIKELY if fault.verb in ("create", "delete") else PLAUSIBLE), DOWNTIME
+    if fault.is_at_step and fault.kind == "crash" and fault.after in trace.waiting_steps:  # the controller misses no edit
+        return UNLIKELY, family
     if point is None or fault.through:  # it is placed at a step, or lasts until one
         return (LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE), "missed-step"
     is_distinct = point.number in first_effects

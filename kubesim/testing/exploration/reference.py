@@ -21,6 +21,7 @@ from kubesim.testing.exploration.side_runs import note_failure, play_side_run
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, Write
+from kubesim.testing.exploration.undone_work import Undoing
 from kubesim.testing.search.difference import OBJECT_COUNT, Difference
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -107,6 +108,15 @@ class Reference:
         if run.finding is not None or compare(after_restart, after_second_restart, Mode.PLAIN, self):
             return []
         return compare(after_restart, before, Mode.PLAIN, self)
+
+    def undoings(self, run: Run) -> list[Undoing]:
+        """Return the ways in which a controller undoes the work of a built-in one more often in ``run`` than without faults."""
+        return list(run.trace.undone_work.counts - self.state.trace.undone_work.counts)
+
+    def undoing_warnings(self, run: Run) -> list[Finding]:
+        """Return a warning for each of the ``undoings`` of a closed run, unless a resync or a timer does the same without faults."""
+        unusual = (each for each in self.undoings(run) if each not in self.state_an_hour_later.trace.undone_work.counts)
+        return [Finding(each.problem, f"under a fault, {each.advice}", symptom=each.kind) for each in unusual]
 
     def hidden_by_timers(self, step: int, expected: State, state: State, trace: Trace) -> list[Difference]:
         """Return the differences after ``step`` that went away only because the controller changes those objects again later.

@@ -180,7 +180,7 @@ class RunChecker(Subject):
             if self._shows_bug_of_kopf(run):  # the other checks would take up to ten runs, and give the same warning
                 return _evidence_against_kopf(run)
             finding = run.finding or self._check_end_state(self.reference, run) or self._check_health(run) or self._check_history(run)
-            violation = finding and run.violation(finding)
+            violation = _violation_with_hints(self.reference, run, finding)
             controllers = run.controllers  # a closed cluster has none
         if run.excused_failure is not None:
             run.doubts.append(set_aside(run.excused_failure, RAN_AHEAD_REASON))
@@ -229,7 +229,11 @@ class RunChecker(Subject):
         if not is_reached:
             return Evidence(doubts=run.doubts)
         is_compared = run.excused_failure is None and self.reference.is_comparable(run)
-        warnings = [*run.warnings, *oracles.find_surplus(self.trace, run.trace, run.setup.ignore)] if is_compared else []
+        warnings: list[Finding] = []
+        if is_compared:
+            warnings += run.warnings
+            warnings += oracles.find_surplus(self.trace, run.trace, run.setup.ignore)
+            warnings += self.reference.undoing_warnings(run)
         warnings += run.health.dropped_events.values()
         warnings += run.invariants.warnings
         extensions, retries = self._extensions(run)
@@ -297,6 +301,10 @@ class RunChecker(Subject):
         symptom = symptoms.symptom_of(differences, kinds)
         state = f"the state after step {reference.setup.step_limit}" if reference.setup.step_limit else "the end state"
         missed = reference.missed_changes  # what a mere restart of the controller changes at the end of the run without faults
+        # A watch is no remedy if the restart undoes the work of a built-in controller. The run with the fault is then the wrong one.
+        undoings = reference.undoings(run)
+        undone = [each for each in missed if any(undoing.explains(each) for undoing in undoings)]
+        missed = [each for each in missed if each not in undone]
         wrong = [each for each in differences if not _undoes_one_of(each, missed)]
         if not wrong:  # the fault has changed only what a restart changes too
             summary = (
@@ -312,7 +320,8 @@ class RunChecker(Subject):
             wrong = [each.reversed() for each in wrong]
         else:
             summary = f"{state} differs from that of the run without faults"
-        return Finding("end-state", summary, wrong, symptom=symptom, places=symptoms.places_of(wrong, kinds))
+        places = symptoms.places_of(wrong, kinds)
+        return Finding("end-state", summary, wrong, symptom=symptom, places=places, alias=MISSING_WATCH if undone else "")
 
     def _check_history(self, run: Run) -> Finding | None:
         """Check what no state shows: commands, and the earlier values of generated fields."""
@@ -324,17 +333,25 @@ class RunChecker(Subject):
         """Run the cut-off scenario of ``reference`` with the faults of ``plan``. Return the run, and its violation or None."""
         with played(reference.setup, plan, self._finish_scenario) as run:
             finding = run.finding or self._check_end_state(reference, run)
-            return run, finding and run.violation(finding)
+            return run, _violation_with_hints(reference, run, finding)
 
     def _run_with_convergence(self, plan: Plan) -> Violation | None:
         """Find out whether an assertion of the scenario fails even if the controller has time to recover."""
         with played(replace(self.setup, converges_after_each_step=True), plan) as run:
-            return run.finding and run.violation(run.finding)
+            return _violation_with_hints(self.reference, run, run.finding)
 
     @cached_property
     def _passes_with_convergence(self) -> bool:
         """Whether the scenario passes without faults if each step also waits until the cluster has converged."""
         return end_state(replace(self.setup, converges_after_each_step=True, side_failures={})) is not None
+
+
+def _violation_with_hints(reference: Reference, run: Run, finding: Finding | None) -> Violation | None:
+    """Return the report of a finding, with the remedy for the work of built-in controllers that the run has undone."""
+    if finding is None:
+        return None
+    hints = "".join(f"\nhint: {each.advice}" for each in reference.undoings(run))
+    return run.violation(finding._replace(summary=finding.summary + hints))
 
 
 def _evidence_against_kopf(run: Run) -> Evidence:

@@ -27,6 +27,7 @@ from kubesim.kubelet.exec_rules import Executed
 from kubesim.testing.collected_children import CollectedChildren
 from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.points import FaultPoint, PointRecorder
+from kubesim.testing.exploration.undone_work import UndoneWork
 from kubesim.testing.search.plan import LOSE_LEASE, Injection
 from kubesim.testing.unresolved_owners import UnresolvedOwners
 from kubesim.types import Object
@@ -110,6 +111,7 @@ class Trace:
         self.step_starts_ns: list[int] = []
         self.timed_steps: set[int] = set()  # the calls of ``run_for``
         self.condition_steps: set[int] = set()  # the calls of ``run_until``
+        self.changed_steps: set[int] = set()  # those in which, or just before which, anyone has changed an object
         self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
 
         # Requests and watch events.
@@ -138,6 +140,7 @@ class Trace:
         self.burst_count = 0  # the controllers' writes since they last went a second without a write request
         self.collected = CollectedChildren(self._controllers)
         self.unresolved = UnresolvedOwners(self._controllers)
+        self.undone_work = UndoneWork()
         self.commands: list[Command] = []
         self.lines: list[tuple[int, str]] = []
 
@@ -177,6 +180,11 @@ class Trace:
     def written_kinds(self) -> set[str]:
         """The kinds that the controllers have written."""
         return {write.obj["kind"] for write in self.controller_writes}
+
+    @property
+    def waiting_steps(self) -> list[int]:
+        """The steps in which the cluster has changed, although no write of the scenario precedes them."""
+        return sorted(self.changed_steps - {write.step for write in self.scenario_writes})
 
     def point_of(self, fault: Injection) -> FaultPoint | None:
         """Return the request or event at which a fault is planned, if this run had it."""
@@ -305,8 +313,11 @@ class Trace:
         # ``_progress`` sees each write before this method does, and has counted it if it is a real change.
         is_change = self._progress_count != self._progress.count
         self._progress_count = self._progress.count
+        if is_change:
+            self.changed_steps.add(self.step)
         description = f"{verb} {display_name(obj)}"
         is_by_controller = user in self._controllers
+        self.undone_work.on_write(user, obj, is_by_controller, is_creation=self.creations.get(uid) is write)
         if is_by_controller:
             self.burst_count += 1
             self.recorder.on_effect(user, request.resource, description)

@@ -36,7 +36,8 @@ class Finding(NamedTuple):
     """A problem that an oracle (a named check) found in a run. ``naming.py`` makes its name from its objects and fields, the ``places``.
 
     ``symptom`` is a short label, such as ``Secret-missing``, that tells apart the warnings of one oracle. The name that releases up to 0.5
-    gave to a finding is made of the symptom and ``former_oracle``, if that is set.
+    gave to a finding is made of the symptom and ``former_oracle``, if that is set. ``alias`` is another oracle under which earlier
+    releases reported its objects.
 
     ``trait`` describes what it may have in common with findings of other names, such as the error with which the operator fails.
     ``omission`` is a trait that may be the operator's design: it has not reacted to an edit, or has deleted no child.
@@ -53,6 +54,7 @@ class Finding(NamedTuple):
     trait: str = ""
     omission: str = ""
     missing_field: str = ""
+    alias: str = ""
 
     @property
     def warning_name(self) -> str:
@@ -99,7 +101,8 @@ class Violation(PicklableError, AssertionError):
         self.summary = finding.summary
         self.differences = [each.printed() for each in finding.differences]
         # The identity is the set of wrong objects and fields (``parts``), by which violations are compared, and the name made of them.
-        self.identity = identity_of(finding.oracle, finding.places, (finding.former_oracle or finding.oracle, finding.symptom), faults)
+        former_parts = finding.former_oracle or finding.oracle, finding.symptom
+        self.identity = identity_of(finding.oracle, finding.places, former_parts, faults, finding.alias)
         self.name = self.identity.name
         self.faults = faults
         self.timeline = evidence.timeline
