@@ -1,4 +1,8 @@
-"""Planned work on nodes, as ``kubectl cordon`` and ``kubectl drain`` do it. The nodes are uncordoned when the fault ends."""
+"""Planned work on nodes, as ``kubectl cordon`` and ``kubectl drain`` do it. The nodes are uncordoned when the fault ends.
+
+With several control planes, an outage or a slow webhook delays the patch that uncordons a node. It then also undoes a cordon that the user
+has set in the meantime.
+"""
 
 from collections.abc import Sequence
 from functools import partial
