@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 
 from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.cluster.extender_outage import failures_of
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MINUTE, format_duration
 from kubesim.observe.waits import Wait
@@ -16,6 +17,8 @@ from kubesim.observe.waits.workloads import FAILED_POD, NEXT_RUN, REFUSED_POD
 
 # The run stops if the cluster is stuck in the same state at both checkpoints, which are further apart than the longest back-off.
 CHECKPOINTS_NS = (40 * MINUTE, 60 * MINUTE)
+# An extender is an HTTP server here. Virtual time does not help it to recover, and each call that times out takes real seconds.
+EXTENDER_CHECKPOINT_NS = 11 * MINUTE  # after the default progress deadline of a Deployment, which any run waits for
 POD_OWNERS = ("daemonsets.apps", "jobs.batch", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
 
 
@@ -23,7 +26,8 @@ def converge(cluster: Cluster, timeout_ns: int, progress: Callable[[], object]) 
     """Run the cluster; return why it does not converge, or "" if it does."""
     start_ns = cluster.kernel.now_ns
     previous_state = None
-    for span_ns in (*(each for each in CHECKPOINTS_NS if each < timeout_ns), timeout_ns):
+    checkpoints_ns = (EXTENDER_CHECKPOINT_NS, *CHECKPOINTS_NS) if cluster._has_extenders else CHECKPOINTS_NS
+    for span_ns in (*(each for each in checkpoints_ns if each < timeout_ns), timeout_ns):
         try:
             cluster.run_until_converged(Nanoseconds(start_ns + span_ns - cluster.kernel.now_ns), progress)
             return ""
@@ -53,10 +57,10 @@ def _describe_blocker(waits: Iterable[Wait]) -> str:
 
 
 def _only_retries_remain(cluster: Cluster) -> bool:
-    """Return whether every timer that prevents convergence is the retry back-off of a workload.
+    """Return whether every timer that prevents convergence is the retry back-off of a workload, or of Pods whose extender is down.
 
-    A workload that is retrying has exactly one such timer, so the two counts are compared. Background timers never prevent
-    convergence, and are left out.
+    A workload that is retrying has exactly one such timer, and so has the scheduler, so the two counts are compared. Background timers
+    never prevent convergence, and are left out.
     """
     # ``cluster.faults`` exists only once it has been used. A retry may then still succeed, since an injected error can stop by itself.
     if "faults" in vars(cluster):
@@ -70,4 +74,4 @@ def _only_retries_remain(cluster: Cluster) -> bool:
             metadata = obj["metadata"]
             if worker.queue.retries(meta.key(metadata["namespace"], metadata["name"])) and "activeDeadlineSeconds" not in obj["spec"]:
                 retrying.add(metadata["uid"])
-    return cluster.kernel.pending_count - cluster.kernel.background_count == len(retrying)
+    return cluster.kernel.pending_count - cluster.kernel.background_count == len(retrying) + bool(failures_of(cluster.parts))

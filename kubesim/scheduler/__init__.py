@@ -57,6 +57,7 @@ from kubesim.scheduler.framework.extender import no_transport
 from kubesim.scheduler.framework.plugin_objects import watched_by
 from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
 from kubesim.scheduler.loop.eviction import PreemptedPod, PreemptionLog
+from kubesim.scheduler.loop.extender_retries import ExtenderFailure, extender_failures
 from kubesim.scheduler.loop.metrics_feed import MetricsChange, MetricsFeed, MetricsSource
 from kubesim.scheduler.loop.retries import RetryTimers
 from kubesim.scheduler.placement.plain_profile import PlainProfile
@@ -87,6 +88,7 @@ __all__ = [
     "CycleError",
     "Diagnosis",
     "Explanation",
+    "ExtenderFailure",
     "GangScheduling",
     "GpuDevices",
     "Handle",
@@ -124,6 +126,7 @@ __all__ = [
     "Wait",
     "as_pending",
     "configure_scheduler",
+    "extender_failures",
     "fits_without",
     "gpu_demand",
     "no_transport",

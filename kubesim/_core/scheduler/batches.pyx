@@ -152,6 +152,18 @@ cdef class BatchRunner:
             self.timer = self.kernel.at(max(deadline_ns, <int64_t> self.kernel.now_ns), self.on_timer, priority=priority)
         return 0
 
+    def move_timer_to_background(self):
+        """Let the simulation count as idle before the pending timer fires. The next ``set_timer`` undoes this."""
+        if self.timer_ns >= 0:
+            self.kernel.cancel(self.timer)
+            self.timer_priority = PRIORITY_BACKGROUND
+            self.timer = self.kernel.at(max(self.timer_ns, <int64_t> self.kernel.now_ns), self.on_timer, priority=PRIORITY_BACKGROUND)
+
+    def await_timer(self):
+        """Undo ``move_timer_to_background``."""
+        if self.timer_ns >= 0 and self.state == READY:
+            self.set_timer()
+
     def _on_timer(self):
         self.timer_ns = -1
         self.run()

@@ -74,12 +74,14 @@ class ExtenderClient:
     Attributes:
         name: Stands for the extender where results and explanations name plugins.
         filter_error: The message of the filter verb's last failure that has ended an attempt, or None.
+        errors_by_pod: By uid, the error of each Pod whose last call of the filter or the bind verb has ended its attempt.
     """
 
     def __init__(self, number: int, config: Extender, transport: Transport, table: NodeTable) -> None:
         self.name = f"Extender {number} {config.url}"
         self.config = config
         self.filter_error: str | None = None
+        self.errors_by_pod: dict[str, str] = {}
         self._transport = transport
         self._table = table
         self._warnings: dict[str, str] = {}  # by topic
@@ -105,8 +107,9 @@ class ExtenderClient:
         except ExtenderError as error:
             if self.config.is_ignorable:
                 return {}
-            self.filter_error = str(error)
+            self.filter_error = self.errors_by_pod[pod.uid] = str(error)
             raise
+        self.errors_by_pod.pop(pod.uid, None)
         names = self._names(rows)
         passed = self._passed_names(result, names)
         return {row: _rejection(result, name) for row, name in zip(rows, names) if name not in passed}
@@ -148,7 +151,11 @@ class ExtenderClient:
         try:
             self.call(self.config.bind_verb, body, raise_reported_error)
         except ExtenderError as error:
-            return None if self.config.is_ignorable else str(error)
+            if self.config.is_ignorable:
+                return None
+            self.errors_by_pod[pod.uid] = str(error)
+            return str(error)
+        self.errors_by_pod.pop(pod.uid, None)
         return ""
 
     def call(self, verb: str, body: RequestBody, read: Callable[[Any], Result]) -> Result:
