@@ -25,6 +25,7 @@ from kubesim.cli.options import (
     plugin_option,
     release_argument,
     scheduler_config_option,
+    score_option,
     version_option,
 )
 from kubesim.cli.progress import peak_memory_bytes
@@ -60,6 +61,7 @@ def bench() -> None:
 @gates_option
 @scheduler_config_option
 @plugin_option
+@score_option
 @click.option("--cpu", "is_cpu", is_flag=True, help="Measure the process's CPU time, not wall time: for a busy machine.")
 @click.option("--list", "only_list", is_flag=True, help="Print the names of the workloads.")
 @json_option
@@ -163,6 +165,8 @@ def _measure_in_subprocess(case: Any, workload: Any, path: str | None, is_cpu: b
     options += [f"--feature-gates={gate}={is_on}" for gate, is_on in release.gates]
     as_typed = click.get_current_context().meta.get("cluster", {})
     options += [f"--plugin={spec}" for spec in as_typed.get("plugins", ())]
+    if "score" in as_typed:
+        options.append(f"--score={as_typed['score']}")
     if "scheduler_config" in as_typed:
         options.append(f"--scheduler-config={as_typed['scheduler_config']}")
     if is_cpu:
@@ -186,13 +190,14 @@ def _measure(case: Any, workload: Any, given: dict[str, Any], scale: float, batc
 
     plugins = given.get("scheduler_plugins", ())
     transport = given.get("extender_transport")
+    score = given.get("score")
     if "scheduler_config" in given:
         case = replace(case, scheduler_config_path=None)
     gc.disable()  # a garbage collection would scan the whole cluster and free nothing
     clock_ns = time.process_time_ns if is_cpu else time.perf_counter_ns
     try:
         config = replace(given.get("scheduler_config") or SchedulerConfig(), batch_max=batch, release=release)
-        outcome = run(case, workload, clock_ns, seed=seed, scale=scale, config=config, plugins=plugins, transport=transport)
+        outcome = run(case, workload, clock_ns, seed=seed, scale=scale, config=config, plugins=plugins, transport=transport, score=score)
     except ValueError as error:
         raise BadInput(str(error)) from error
     finally:

@@ -334,7 +334,13 @@ def start_scheduler(
     link = create_link(config, kernel, apiserver, "kube-scheduler", links)
     transport = config.scheduler_door  # the function that calls scheduler extenders; the field has the option's former name
     scheduler = Scheduler(
-        kernel, link, config.running_scheduler, plugins=config.scheduler_plugins, extender_transport=transport, preemptions=preemptions
+        kernel,
+        link,
+        config.running_scheduler,
+        plugins=config.scheduler_plugins,
+        score=config.score,
+        extender_transport=transport,
+        preemptions=preemptions,
     )
     scheduler.sample_from(metrics_api.MetricsApi(apiserver, usage))
     scheduler.start()

@@ -215,6 +215,7 @@ class HAControlPlane:
             link,
             config.scheduler,
             plugins=config.scheduler_plugins,
+            score=config.score,
             extender_transport=config.scheduler_door,
             preemptions=self._preemptions,
         )

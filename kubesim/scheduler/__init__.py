@@ -24,7 +24,9 @@ from kubesim.scheduler.config.profile import PluginConfig, Profile, SchedulerCon
 from kubesim.scheduler.config.settings import (
     SchedulerSource,
     Transport,
+    check_only_score,
     configure_scheduler,
+    replaced_score_warnings,
     scheduler_config,
     scheduler_warnings,
     with_plugin,
@@ -56,12 +58,14 @@ from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.framework.extender import no_transport
 from kubesim.scheduler.framework.plugin_objects import watched_by
 from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
+from kubesim.scheduler.framework.score_function import NAME as SCORE_NAME
+from kubesim.scheduler.framework.score_function import Score, ScoredNodes, ScoredPod, ScoreFunction, check_score, per_node
 from kubesim.scheduler.loop.eviction import PreemptedPod, PreemptionLog
 from kubesim.scheduler.loop.extender_retries import ExtenderFailure, extender_failures
 from kubesim.scheduler.loop.metrics_feed import MetricsChange, MetricsFeed, MetricsSource
 from kubesim.scheduler.loop.retries import RetryTimers
 from kubesim.scheduler.placement.plain_profile import PlainProfile
-from kubesim.scheduler.placement.plugin_work import PluginWork
+from kubesim.scheduler.placement.plugin_work import PluginWork, work_of_score
 from kubesim.scheduler.placement.routes import Routes
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
@@ -79,6 +83,7 @@ __all__ = [
     "ASSIGNED_POD_DELETE",
     "FITS",
     "POD_ADD",
+    "SCORE_NAME",
     "SKIP",
     "UNSCHEDULABLE",
     "UNSIGNABLE",
@@ -120,17 +125,25 @@ __all__ = [
     "SchedulerSource",
     "SchedulingEngine",
     "Scope",
+    "Score",
+    "ScoreFunction",
+    "ScoredNodes",
+    "ScoredPod",
     "Transport",
     "Trial",
     "Until",
     "Wait",
     "as_pending",
+    "check_only_score",
+    "check_score",
     "configure_scheduler",
     "extender_failures",
     "fits_without",
     "gpu_demand",
     "no_transport",
+    "per_node",
     "read_configuration",
+    "replaced_score_warnings",
     "scheduler_config",
     "scheduler_warnings",
     "watched_by",
@@ -139,6 +152,7 @@ __all__ = [
     "with_plugins",
     "with_release",
     "without_node",
+    "work_of_score",
 ]
 
 keep_moved_attributes(__name__)

@@ -23,6 +23,7 @@ from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.config.settings import with_release
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin, always
 from kubesim.scheduler.framework.extender import Transport, no_transport
+from kubesim.scheduler.framework.score_function import Score
 from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_changes
 from kubesim.scheduler.loop.eviction import PreemptionLog
 from kubesim.scheduler.loop.extender_retries import retry_after_node_update, retry_after_pod_update
@@ -82,13 +83,14 @@ class Scheduler(SchedulingLoop):
         name: str = "kube-scheduler",
         extender_transport: Transport | None = None,
         preemptions: PreemptionLog | None = None,
+        score: Score | None = None,
     ) -> None:
         plugins = tuple(plugins)
         self._was_given_plugins = bool(plugins)
         config = config and with_release(config, config.release)  # the plugin GangScheduling needs its gate
         self.preemptions = preemptions or PreemptionLog()
         publisher = ApiPublisher(kernel, link, self._on_eviction_failed, self.preemptions)
-        super().__init__(kernel, link, publisher, config, plugins=plugins, transport=extender_transport or door, name=name)
+        super().__init__(kernel, link, publisher, config, plugins=plugins, score=score, transport=extender_transport or door, name=name)
         self.link: Link = link
         self.ceded_name: str | None = None  # a profile whose Pods another scheduler places
         self._factory = InformerFactory(link)

@@ -33,9 +33,17 @@ class Played(NamedTuple):
     queue_counts: Counter[str] | None = None  # how often its batch queue has taken each shortcut
 
 
+def options_of(scene):
+    """Return the options of one run. A scene has ``new_score`` in place of ``score``, since a score may keep state."""
+    options = dict(scene.options)
+    if "new_score" in options:
+        options["score"] = options.pop("new_score")()
+    return options
+
+
 def play(scene, seed):
     """Run to the end. With an odd seed, the array loop is interrupted every few events. Most seeds make it use its indexes."""
-    options = dict(scene.options)
+    options = options_of(scene)
     jobs = workload.read_workload(scene.jobs, until=options.pop("until", None))
     slices = []
     with queue_shortcuts(indexed_nodes_min=1 if seed % 4 else 1000) as queue_counts:
@@ -58,7 +66,7 @@ def step_through(scene, seed):
     """Choose half of the nodes at random, and leave the others to the scheduler."""
     rng = np.random.default_rng(seed)
     seen = []
-    stepped = kubesim.SteppedReplay(scene.jobs, scene.nodes, seed, **scene.options)
+    stepped = kubesim.SteppedReplay(scene.jobs, scene.nodes, seed, **options_of(scene))
     decision = stepped.reset()
     pretend_a_size(stepped._player, seed)
     while decision is not None:

@@ -31,6 +31,7 @@ cdef class CompiledCycle:
     cdef Py_ssize_t capacity  # the capacity of the node table for which ``rule_sets`` is valid
     cdef list recent_fits  # cached filter results (``NodeFits`` or None), hashed by the Pod's requests; a collision replaces the entry
     cdef dict limits_by_rules  # (the Pod index's generation, the rules of limits.pyx) -> ``Limits``
+    cdef object score_steps  # returns the steps of a user's score function for a Pod; None without one
     cdef str reason  # why a method has last returned UNDECIDED or None
     cdef public int64_t placed_count, rejected_count, preempting_count  # the attempts that were compiled, by their outcome
 

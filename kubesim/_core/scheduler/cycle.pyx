@@ -170,6 +170,7 @@ cdef class CompiledCycle:
     def __init__(self, source, AvailabilityCache availability not None, RelationPlanner planner not None, bint filters_gpus):
         self.source, self.availability, self.table, self.planner = source, availability, availability.table, planner
         self.node_log = self.table.node_log
+        self.score_steps = source.score_steps
         self.rule_sets, self.limits_by_rules = {}, {}
         if filters_gpus:
             self.gpus = availability.gpus = self.table.gpus
@@ -230,6 +231,8 @@ cdef class CompiledCycle:
         cdef tuple later = plan.later + relations.scores
         if own_plan is not None:
             filters, later = filters + own_plan.filters, later + own_plan.scores
+        if self.score_steps is not None:
+            later += self.score_steps(info)
         cdef Py_ssize_t row = plan.scan.choose(info.facts.demand, filters + relations.filters, later)
         if row == UNDECIDED:
             give_up(self, OTHER)

@@ -36,6 +36,7 @@ typedef int8_t bytes __attribute__((vector_size(8 * LANES), aligned(1)));
 #include "kernels_totals.h"    /* the totals of a range of rows */
 #include "kernels_scores.h"    /* the other plugins' scores */
 #include "kernels_choice.h"    /* the best rows */
+#include "kernels_packed.h"    /* the inputs and results of a user's score function */
 
 static const Kernels NAME(kernels) = {
     LABEL,
@@ -43,6 +44,7 @@ static const Kernels NAME(kernels) = {
     NAME(pack), NAME(keep_at_least), NAME(split), NAME(count_rows), NAME(nth_row),
     NAME(assign), NAME(add), NAME(extremes), NAME(add_scaled),
     NAME(best_rows), NAME(best_scored_rows),
+    NAME(gather), NAME(highest_packed), NAME(rows_at_least_packed), NAME(highest_in_block),
 };
 
 /* The next instruction set defines these anew, and the names of the types must not reach the code that includes this file. */

@@ -16,6 +16,7 @@ from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.plugin_checks import never_called_warnings
 from kubesim.scheduler.framework.plugin_objects import declaration_warnings
+from kubesim.scheduler.framework.score_function import check_score
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
@@ -65,6 +66,24 @@ def configure_scheduler(
     if not tie_break and not backlog:
         return config
     return replace(config, tie_break=tie_break or config.tie_break, backlog=backlog or config.backlog)
+
+
+def check_only_score(score: object, config: SchedulerConfig, plugins: Sequence[type[Plugin]]) -> None:
+    """Raise ValueError unless ``score`` is a function, and no plugin or extender of the user scores too."""
+    check_score(score)
+    scoring_names = {
+        each.name for profile in config.profiles for each in profile.plugins if each.name in profile.points.get("score", (each.name,))
+    }
+    others = [f"the plugin {plugin.name}" for plugin in plugins if "score" in plugin.extends and plugin.name in scoring_names]
+    others += [f"the extender {extender.url_prefix}" for extender in config.extenders if extender.prioritize_verb]
+    if others:
+        raise ValueError(f"score replaces all other scores, so that of {others[0]} would have no effect; expected only one of them")
+
+
+def replaced_score_warnings(config: SchedulerConfig) -> list[Problem]:
+    """Return a warning if the configuration has chosen a way to score resources, which the option ``score`` replaces."""
+    has_strategy = any(plugin.arguments.get("scoringStrategy") for profile in config.profiles for plugin in profile.plugins)
+    return [Problem("scheduler_config", "its scoringStrategy has no effect together with score")] if has_strategy else []
 
 
 def with_release(config: SchedulerConfig, release: Release) -> SchedulerConfig:

@@ -28,6 +28,7 @@ from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.clock import PluginClock
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
+from kubesim.scheduler.framework.score_function import Score
 from kubesim.scheduler.loop.binding_cycle import BindingCycles, Sender
 from kubesim.scheduler.loop.changes import node_changes
 from kubesim.scheduler.loop.error_streak import ErrorStreak
@@ -58,7 +59,7 @@ class SchedulingLoop:
         transport: The transport of extenders.
         name: Names the random stream that breaks ties.
         gangs_are_atomic: All Pods of a gang (a PodGroup) are created, bound and ended together, so no plugin needs to count them.
-        engine: An engine that was restarted after an earlier run, in place of a new one with ``config``, ``plugins`` and ``transport``.
+        engine: An engine that was restarted after an earlier run, in place of a new one with ``config``, ``plugins`` and so on.
 
     Attributes:
         pause: Lets other code choose the node of a popped Pod.
@@ -75,6 +76,7 @@ class SchedulingLoop:
         config: SchedulerConfig | None = None,
         *,
         plugins: Iterable[type[Plugin]] = (),
+        score: Score | None = None,
         transport: Transport = no_transport,
         name: str = "kube-scheduler",
         gangs_are_atomic: bool = False,
@@ -87,6 +89,7 @@ class SchedulingLoop:
             config,
             stream=kernel.rng(f"{name}/ties"),
             scheduler_plugins=plugins,
+            score=score,
             extender_transport=transport,
             copies_input=False,
             _clock=PluginClock(kernel),

@@ -63,6 +63,7 @@ class CycleSource:
         self._stream = stream
         self.fixed_plan = fixed_plan
         self.own_plan = own_plan
+        self.score_steps = framework.score_step and framework.score_step.steps_for
 
     @cached_property
     def limits(self) -> LimitSource:

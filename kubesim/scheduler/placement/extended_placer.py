@@ -100,7 +100,10 @@ class ExtendedPlacer(Placer):
         is_rejected_N[rows] = False
         scan.apply((Reject(is_rejected_N),))
         # An extender's scores have no limit, so they are added as integers, outside the scan.
-        total_F = self.scanner.sums(pod, plan)[rows].astype(np.int64)
+        sum_N = self.scanner.sums(pod, plan)
+        if self._framework.score_step is not None:  # it has left only the best rows, and no extender scores together with it
+            return scan.select()
+        total_F = sum_N[rows].astype(np.int64)
         for extender in () if self._framework.user_code.skips.stateful_scores else self._extenders_of(pod):
             if (scores_F := extender.prioritize(pod, rows.tolist())) is not None:
                 total_F += scores_F

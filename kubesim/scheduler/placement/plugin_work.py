@@ -15,7 +15,7 @@ WHOLE_POD = "*"
 
 @dataclass(frozen=True)
 class PluginWork:
-    """The work that a custom plugin has done.
+    """The work that a custom plugin has done, or the function of the option ``score``.
 
     Pods with equal signatures share its cached results. A plugin that reads a Pod's name, for example, runs on all nodes for each Pod.
 
@@ -45,6 +45,11 @@ class PluginWork:
         if WHOLE_POD in self.signature_fields:
             return "its signature is the whole Pod"
         return f"its signature has {', '.join(self.signature_fields) or 'no field'}"
+
+
+def work_of_score(scored_count: int, attempt_count: int, is_per_node: bool) -> PluginWork:
+    """Return the work of a score function, from the nodes of all its calls."""
+    return PluginWork(0.0, scored_count / max(attempt_count, 1), ("requests",) if is_per_node else None, shares_results=is_per_node)
 
 
 def work_by_plugin(profiles: Iterable[tuple[Sequence[Plugin], int]]) -> dict[str, PluginWork]:

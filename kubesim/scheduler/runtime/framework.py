@@ -10,7 +10,7 @@ Two optimizations are not in upstream's pkg/scheduler/framework/runtime/framewor
 from collections import defaultdict
 from collections.abc import Generator, Hashable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -40,12 +40,16 @@ from kubesim.scheduler.framework.extender import RETRY_EVENTS, ExtenderClient
 from kubesim.scheduler.framework.missing_state import FILTER_ERRORS, SCORE_ERRORS, MissingState, with_missing_state_errors
 from kubesim.scheduler.framework.plugin_checks import PluginChecks
 from kubesim.scheduler.framework.plugin_objects import PluginHandles, PluginObjects, add_to_signature
+from kubesim.scheduler.framework.score_function import Score, ScoreFunction
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.default_binder import DefaultBinder
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.node_verdicts import NodeVerdictCache
 from kubesim.scheduler.runtime.user_code import UserCode, lacks_unreserve
 from kubesim.scheduler.state import DEVICES, IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
+
+if TYPE_CHECKING:
+    from kubesim._core.scheduler.score_step import ScoreStep
 
 SCORE_WEIGHT_MAX = 2**31 - 1
 PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE
@@ -68,6 +72,7 @@ class Framework:
 
     ``handle`` gives the plugins access to the scheduler's state: the node table, and the other API objects. The argument ``plugins`` adds
     custom classes, by name, to the built-in ones. These get their handles from ``custom_handles``, which all profiles share.
+    A user's ``score`` replaces all Score plugins, and ``score_step`` runs it. Without one, that attribute is None.
     """
 
     def __init__(
@@ -77,6 +82,7 @@ class Framework:
         plugins: Mapping[str, type[Plugin]] | None = None,
         extenders: Sequence[ExtenderClient] = (),
         custom_handles: PluginHandles | None = None,
+        score: Score | None = None,
     ) -> None:
         built_in = registry()
         self.handle = handle
@@ -102,6 +108,9 @@ class Framework:
         self.post_filter = self._plugins_at("postFilter")
         self.pre_score = self._plugins_at("preScore")
         self.score = with_missing_state_errors(self._plugins_at("score"), self.pre_score, SCORE_ERRORS)
+        if score is not None:
+            self.pre_score = []
+            self.score = []
         self.reserve = self._plugins_at("reserve")
         self.permit = self._plugins_at("permit")
         self.pre_bind = self._plugins_at("preBind")
@@ -115,7 +124,11 @@ class Framework:
 
         self.extenders = list(extenders)
         not_built_in = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]  # nor is a subclass built in
-        self.user_code = UserCode(not_built_in, self.pre_filter + self.filter, self.score, self.reserve, extenders)
+        self.user_code = UserCode(not_built_in, self.pre_filter + self.filter, self.score, self.reserve, extenders, score is not None)
+        self.score_step: ScoreStep | None = None
+        if score is not None:
+            self.score_step = _new_score_step(score, handle, self.user_code)
+        self.compares_nodes = bool(self.score) or score is not None
         self.attempt = Attempt()
         self.has_custom_gate = any(plugin in not_built_in for plugin in self.pre_enqueue)
         self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)
@@ -404,3 +417,9 @@ def _chain_pre_binds(work: list[tuple[str, Steps]]) -> Generator[Any, Any, tuple
         if rejection is not None:
             return name, rejection
     return None
+
+
+def _new_score_step(score: Score, handle: Handle, user_code: UserCode) -> "ScoreStep":
+    from kubesim._core.scheduler.score_step import ScoreStep  # only a run with a ``score`` pays for this import
+
+    return ScoreStep(ScoreFunction(score), handle.table, user_code)

@@ -1,7 +1,8 @@
 """Which calls can leave a trace in the users' plugins and extenders of a profile, and which of them each kind of dry run leaves out.
 
 A filter or score is *stateful* if it may answer each call differently: it has ``Scope.CLUSTER``, shares no results between Pods, or is an
-extender's. Any other must be a pure function, since its results are cached. A Reserve is *final* if its plugin has no Unreserve.
+extender's or the option ``score``. Any other must be a pure function, since its results are cached. A Reserve is *final* if its plugin
+has no Unreserve.
 """
 
 from collections.abc import Sequence
@@ -40,12 +41,13 @@ class UserCode:
         not_built_in: The profile's plugins that are not in the registry of built-in ones.
         filters: All of its plugins at PreFilter and Filter. ``scores`` and ``reserves`` are those of the other two points.
         extenders: The extenders of the configuration.
+        has_score_function: Whether the option ``score`` replaces the Score plugins.
 
     Attributes:
         plugins: The plugins that a user has written. Only these have ``checks``, which validate what their methods return.
         not_built_in: Those, and kubesim's optional plugins, such as GpuDevices. No shortcut may assume what they read.
         may_run: Whether any of them, or an extender, takes part in a decision.
-        has_scores: Whether a user's plugin or an extender scores nodes.
+        has_scores: Whether a user's plugin, a score function or an extender scores nodes.
         has_cluster_filters: Whether a Pod on one node may change what a filter plugin says about another node.
         has_final_reserves: Whether any plugin has a final Reserve.
         has_refused: Whether a user's Reserve that also runs in dry runs has ever refused a node.
@@ -60,14 +62,16 @@ class UserCode:
         scores: list[Plugin],
         reserves: list[Plugin],
         extenders: Sequence[ExtenderClient],
+        has_score_function: bool = False,
     ) -> None:
         self.plugins = [plugin for plugin in not_built_in if plugin.checks]
         self.not_built_in = not_built_in
         self.may_run = bool(not_built_in or extenders)
         self._filters = [plugin for plugin in filters if plugin.checks]
         self._scores = [plugin for plugin in scores if plugin.checks]
-        self._has_scoring_extender = any(extender.config.prioritize_verb for extender in extenders)
-        self.has_scores = bool(self._scores) or self._has_scoring_extender
+        # A function that is marked with ``per_node`` counts as stateful too, so that the mark changes no dry run.
+        self._has_other_scores = has_score_function or any(extender.config.prioritize_verb for extender in extenders)
+        self.has_scores = bool(self._scores) or self._has_other_scores
         self.has_cluster_filters = any(plugin.filter_scope is Scope.CLUSTER for plugin in self._filters)
         self.has_final_reserves = any(map(lacks_unreserve, reserves))
         self.has_refused = False
@@ -83,7 +87,7 @@ class UserCode:
     @property
     def has_stateful_scores(self) -> bool:
         """Whether any score is stateful."""
-        return self._has_scoring_extender or any(map(is_score_stateful, self._scores))
+        return self._has_other_scores or any(map(is_score_stateful, self._scores))
 
     def note_refusal(self, plugin: Plugin) -> None:
         """Note that a plugin's Reserve has refused a node."""

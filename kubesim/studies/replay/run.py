@@ -102,7 +102,7 @@ def replay(
         external_scheduler: The command of a real scheduler to run in place of kubesim's, or an ``ExternalScheduler``.
         progress: Whether to show a bar on a terminal or in a notebook. Or a function that is called with the cluster from time to
             time, which requires cluster mode.
-        options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
+        options: Other arguments of ``Cluster``, such as ``score``, ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
             A trace runs on one control plane.
 
     Raises:

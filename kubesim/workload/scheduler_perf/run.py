@@ -21,7 +21,7 @@ from kubesim.api.meta import with_metadata
 from kubesim.api.problems import ManifestError, refusal
 from kubesim.api.selectors import from_labels
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.scheduler import ConfigurationError, Plugin, SchedulerConfig, Transport, read_configuration, with_plugins, with_release
+from kubesim.scheduler import ConfigurationError, Plugin, SchedulerConfig, Score, Transport, read_configuration, with_plugins, with_release
 from kubesim.types import Object
 from kubesim.workload.scheduler_perf import fixtures
 from kubesim.workload.scheduler_perf.cases import Case, Workload, template_parameter
@@ -50,6 +50,7 @@ def run(
     config: SchedulerConfig | None = None,
     plugins: Sequence[type[Plugin]] = (),
     transport: Transport | None = None,
+    score: Score | None = None,
 ) -> Outcome:
     """Run a workload of a case.
 
@@ -63,6 +64,7 @@ def run(
             own settings ``batch_max`` and ``backlog``.
         plugins: Custom plugin classes, which the case's configuration may name. Any that it does not enable is added to every profile.
         transport: Calls the configuration's extenders.
+        score: A function that replaces the scores of every profile.
 
     Raises:
         ValueError: The workload lacks a parameter, or an operation failed; the message names it.
@@ -71,9 +73,9 @@ def run(
         raise ManifestError(workload.problems)
     default = SchedulerConfig()
     config = config or default
-    testbed = Testbed(_scheduler_config(case, workload, config, plugins), seed, plugins, transport)
+    testbed = Testbed(_scheduler_config(case, workload, config, plugins), seed, plugins, transport, score)
     outcome = _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
-    if plugins or config.profiles != default.profiles:
+    if plugins or score or config.profiles != default.profiles:
         engine = testbed.scheduler.engine
         outcome.plugins = dict(engine.routes().plugins)
         outcome.warnings = [*map(str, engine.warnings), *engine.plugin_warnings()]

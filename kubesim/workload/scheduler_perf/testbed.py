@@ -23,7 +23,7 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, MINUTE
-from kubesim.scheduler import Plugin, Scheduler, SchedulerConfig, Transport
+from kubesim.scheduler import Plugin, Scheduler, SchedulerConfig, Score, Transport
 from kubesim.types import Object
 
 # The admission plugins that can change a placement, except ServiceAccount, TaintNodesByCondition and Priority, which upstream disables.
@@ -44,7 +44,12 @@ class Testbed:
     __test__ = False  # keeps pytest from collecting this class
 
     def __init__(
-        self, config: SchedulerConfig, seed: int, plugins: Sequence[type[Plugin]] = (), transport: Transport | None = None
+        self,
+        config: SchedulerConfig,
+        seed: int,
+        plugins: Sequence[type[Plugin]] = (),
+        transport: Transport | None = None,
+        score: Score | None = None,
     ) -> None:
         kernel = self.kernel = Kernel(seed=seed)
         # The apiserver serves PodGroups only with this gate. The scheduler keeps the gates of ``config``.
@@ -54,7 +59,7 @@ class Testbed:
         server = ApiServer(kernel, LocalEtcd(kernel), kinds=self._kinds, release=release, profile=ADMISSION)
         self._client = DirectLink(kernel, server, "scheduler-perf")
         self.scheduler = Scheduler(
-            kernel, DirectLink(kernel, server, "kube-scheduler"), config, plugins=plugins, extender_transport=transport
+            kernel, DirectLink(kernel, server, "kube-scheduler"), config, plugins=plugins, extender_transport=transport, score=score
         )
         self.scheduler.start()
         controllers = (GarbageCollector(), PersistentVolumeBinder(), ResourceClaimController(), ResourceClaimReservations())

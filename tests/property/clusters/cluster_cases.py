@@ -23,7 +23,7 @@ from tests.property.clusters.cluster_options import HOSTS, OPTIONS, PASSIVE_OPTI
 from tests.property.clusters.cluster_steps import LOOKS
 from tests.property.controllers.further_themes import ALL_THEMES
 from tests.property.narrow.cases import COMPONENTS, FAULTS, OBJECTS, OUTAGE, WRITES, any_two
-from tests.property.studies.replay_cases import source_of
+from tests.property.studies.replay_cases import Tightest, source_of
 
 # A run on several control planes costs as much as five others.
 TWINS = OneOf(*["quiet"] * 7, *["saved"] * 6, "hosts")
@@ -125,6 +125,8 @@ def draw_options(stream, has_hosts):
             options[name] = options.get(name, {}) | value if name == "kubelet" else value
     if options.get("autoscaler") == "karpenter":  # those of an earlier draw are the other autoscaler's
         options.pop("autoscaler_options", None)
+    if options.get("scheduler_plugins") == [Tightest]:  # ``Cluster`` refuses a second source of scores
+        options.pop("score", None)
     if has_hosts and options.get("watch_latency") == "1s":  # no leader would be elected, and ``Cluster`` says so
         del options["watch_latency"]
     return options

@@ -10,7 +10,7 @@ from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.scheduler import ScalarPlugin, SchedulerConfig
 from kubesim.testing.generate.choices import MERGED, OneOf, maybe, rarely
-from tests.property.studies.replay_cases import EXTENDER, Tightest, pass_all_nodes
+from tests.property.studies.replay_cases import EXTENDER, Tightest, emptiest, pass_all_nodes, tightest
 
 
 class Spacious(ScalarPlugin):
@@ -83,6 +83,7 @@ OPTIONS = (
     _values("watch_latency", "0s", "20ms", "20ms", "1s"),
     SCHEDULER,
     SCHEDULER,
+    _values("score", tightest, emptiest),
     AUTOSCALER,
     {"model": MODELS},
     KUBELET,
@@ -100,9 +101,9 @@ HOSTS = {
     "election": rarely(ElectionSettings(60 * SECOND, 40 * SECOND, 5 * SECOND)),
 }
 # A file cannot hold these, so ``load`` gets them again.
-CODE_OPTIONS = frozenset(
-    ("scheduler_config", "scheduler_plugins", "extender_transport", "model", "kubelet", "autoscaler", "pools", "autoscaler_options")
-)
+CODE_OPTIONS = frozenset((
+    "scheduler_config", "scheduler_plugins", "score", "extender_transport", "model", "kubelet", "autoscaler", "pools", "autoscaler_options",
+))  # fmt: skip
 
 
 def arguments_of(options):

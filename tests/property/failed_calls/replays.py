@@ -36,6 +36,7 @@ def replay_options(kind, fuse):
         "fifo": {"queue": "fifo"},
         "jobs": {"decisions": "job"},
         "plugin": {"scheduler_plugins": [plugin_of(fuse)]},
+        "score": {"score": lambda pod, nodes: fuse("score") or nodes.used("cpu")},
         "rank": {"queue": kubesim.BatchQueue(rank=lambda jobs, now: fuse("rank") or jobs.duration)},
         "key": {"queue": lambda job: fuse("key") or job.duration},
         "speed": {"speed": lambda job, placement: fuse("speed") or 0.5},
@@ -86,7 +87,7 @@ def replay_input(rng):
 
 
 def replay_code(rng):
-    jobs, kind = draw_jobs(rng, rng.random() < 0.5), rng.choice(["plugin", "rank", "key", "speed", "model"])
+    jobs, kind = draw_jobs(rng, rng.random() < 0.5), rng.choice(["plugin", "score", "rank", "key", "speed", "model"])
     counter, fuse = Fuse(), Fuse()
     twin, stepped = (SteppedReplay(jobs, NODES, **replay_options(kind, each)) for each in (counter, fuse))
     counter.is_armed = True
@@ -104,7 +105,7 @@ def replay_code(rng):
 
 def replay_signal(rng):
     jobs = draw_jobs(rng, rng.random() < 0.5)
-    options = replay_options(rng.choice(["plain", "fifo", "jobs", "plugin", "rank", "speed"]), Fuse())
+    options = replay_options(rng.choice(["plain", "fifo", "jobs", "plugin", "score", "rank", "speed"]), Fuse())
     twin, stepped = (SteppedReplay(jobs, NODES, **options) for _ in range(2))
 
     def twice(replay):

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from kubesim import Allocator, BatchQueue, Hold
+from kubesim import Allocator, BatchQueue, Hold, per_node
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.default import DefaultModel
@@ -76,6 +76,15 @@ class Tightest(ScalarPlugin):
 
     def score_node(self, pod, node):
         return 100 - 100 * max(node.free("cpu"), 0) // max(node.allocatable("cpu"), 1)
+
+
+def tightest(pod, nodes):
+    return pod.request("cpu") - nodes.free("cpu") - nodes.free("gpu")
+
+
+@per_node
+def emptiest(pod, nodes):
+    return nodes.gpu_free.max(axis=1) - nodes.used("pods")
 
 
 def shortest(job):
@@ -367,6 +376,7 @@ OPTIONS = {
     "speed": (15, _values("speed", by_owner, by_neighbours, at_rest_on_first_node)),
     "policy": (8, _values("policy", last_node, every_other_node)),
     "scheduler_plugins": (8, _values("scheduler_plugins", [Crowded], [Crowded], [Tightest])),
+    "score": (10, _values("score", tightest, emptiest)),
     "until": (10, _values("until", "0s", "1ms", "10s", "25s", "30s", "1h")),
     "load": (4, _values("load", 0.5, 2)),
     "limit": (4, _values("limit", 1, 4, 9)),

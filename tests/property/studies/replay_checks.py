@@ -23,6 +23,7 @@ REFUSALS = (
     "needs a batch queue without suspend",
     "offers no decision",
     "episode_jobs is",
+    "score replaces all other scores",
 )
 READING_OPTIONS = frozenset(("trace_format", "columns", "machine"))  # they need the rows, and not a ``Trace``
 SPEED_RANGES = {None: lambda job: [1], by_owner: lambda job: [2 if job["owner"] == "a" else 0.5], by_neighbours: lambda job: [1 / 3, 1]}

@@ -64,6 +64,7 @@ class FixedNodes:
         self.capacity: CapacityReading | None = None
         self._scheduler_config = config.scheduler  # the source of the engine's profiles; None once it has dropped them
         self._nodes = config.nodes
+        self._has_score = config.score is not None
         self._resources = trace.resources  # the names of the requested resources, which are columns of the node table
 
     @classmethod
@@ -71,7 +72,8 @@ class FixedNodes:
     def build(cls, config: ClusterConfig, trace: Trace) -> Self:
         """Return a new engine with the nodes. The configuration must have no custom plugin."""
         settings = without_gang_plugin(config)
-        engine = SchedulingEngine(settings, stream=Stream(0, TIES), scheduler_plugins=config.scheduler_plugins, copies_input=False)
+        plugins = config.scheduler_plugins
+        engine = SchedulingEngine(settings, stream=Stream(0, TIES), scheduler_plugins=plugins, score=config.score, copies_input=False)
         for node in config.nodes:
             engine.add_node(node)
         return cls(engine, config, trace)
@@ -81,10 +83,14 @@ class FixedNodes:
         assert config.scheduler is not None
         if config.nodes is not self._nodes or trace.resources != self._resources or len(self.templates) > TEMPLATES_MAX:
             return False
+        if self._has_score != (config.score is not None):
+            return False
         return config.scheduler is self._scheduler_config or self.engine.can_take_profiles(config.scheduler)
 
     def use_profiles(self, config: ClusterConfig) -> None:
-        """Give the engine the profiles of a configuration that it ``suits``."""
+        """Give the engine the profiles of a configuration that it ``suits``, and its score function."""
+        if config.score is not None:
+            self.engine._kubesim_replace_score(config.score)
         if self._scheduler_config is not config.scheduler:
             self.engine.set_profiles(without_gang_plugin(config))
             self._scheduler_config = config.scheduler

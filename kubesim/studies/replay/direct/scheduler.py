@@ -61,7 +61,8 @@ class DirectScheduler(SchedulingLoop):
         self.templates: ParsedTemplates = {} if spare is None else spare.templates
         engine, settings = (None, without_gang_plugin(config)) if spare is None else (spare.engine, None)
         # ``gangs_are_atomic``: the Pods of a gang (a PodGroup) are created, bound and ended together.
-        super().__init__(steps.kernel, self, publisher, settings, plugins=config.scheduler_plugins, gangs_are_atomic=True, engine=engine)
+        plugins = config.scheduler_plugins
+        super().__init__(steps.kernel, self, publisher, settings, plugins=plugins, score=config.score, gangs_are_atomic=True, engine=engine)
         publisher.gpus = self.engine.core.gpus
         self._store = store
         self._pods = pods

@@ -1,0 +1,3 @@
+from kubesim._core.scheduler.scorer import Scorer
+
+class CachingScorer(Scorer): ...
