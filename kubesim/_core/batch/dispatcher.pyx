@@ -199,7 +199,7 @@ cdef class Dispatcher(PolledQueue):
         gpus = self.nodes.devices_of(pod, row) if tracks_single_gpus else ()
         self.resources.add_pod(pod, row, gpus)
         self.strategy.pod_added(pod, self.now_ns())
-        self.jobs.bound_P[unit] += 1
+        self.jobs.count_bound(pod, 1)
         if self.jobs.bound_P[unit] == size_of(self.jobs, unit):
             if self.forbidden and unit in self.forbidden:  # it has displaced Pods from outside the trace, or the scheduler is external
                 self.allow_placement(unit)
@@ -264,7 +264,7 @@ cdef class Dispatcher(PolledQueue):
         if self.resources.row_P[pod] >= 0:  # it had a node
             self.strategy.pod_leaving(pod)
             self.resources.remove_pod(pod)
-            self.jobs.bound_P[unit] -= 1
+            self.jobs.count_bound(pod, -1)
         if not self.jobs.bound_P[unit]:
             self.set_state(unit, ABSENT)  # the unit has ended
         return 0
@@ -344,7 +344,7 @@ cdef class Dispatcher(PolledQueue):
             return False
         if (<InOrderStrategy?> self.strategy).phase != SCANNING:  # the user has chosen the job, or the decision ends with a preemption
             return False
-        return (<InOrderStrategy> self.strategy).can_start_more()
+        return (<InOrderStrategy> self.strategy).can_start_any(counts_preemption=True)
 
     cdef inline int sort_queue(self, bint is_after_start) except -1:
         """Let the strategy sort the queue. Note what a rank function reads meanwhile."""
@@ -561,14 +561,7 @@ cdef class Dispatcher(PolledQueue):
         """Return whether any queued job can start now, or a strategy that allocates has a job to decide about."""
         if self.strategy.allocates:
             return self.strategy.has_choice
-        cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
-        strategy.order.list_all()
-        cdef Py_ssize_t job = strategy.order.take()
-        while job >= 0 and not strategy.can_start(job):
-            job = strategy.order.take()
-        # The search has changed the order's filter and taken jobs from it, so put the decision back at the front of the queue.
-        strategy.choose(-1)
-        return job >= 0
+        return (<InOrderStrategy?> self.strategy).can_start_any(counts_preemption=False)
 
     def choices(self):
         """While paused, return two arrays: the queued jobs in the queue's order, and whether each can start."""

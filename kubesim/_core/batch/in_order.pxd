@@ -1,6 +1,6 @@
 # Declarations for in_order.pyx, the strategy of a batch queue that goes through the waiting jobs in order and starts those that fit.
 # A *decision* is one such pass. In a stepped replay, the user may instead choose the one job that it starts.
-# A *unit* is a gang, or one Pod of any other job, and is *blocked* if it does not fit. The array suffixes are J jobs and N nodes.
+# A *unit* is a gang, or one Pod of any other job, and is *blocked* if it does not fit. Array suffixes: J jobs, N nodes, S shapes.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
@@ -16,6 +16,11 @@ cdef enum Phase:  # of a decision
     OVER
 
 
+cdef struct ShapeTest:  # whether the jobs of a shape fit in what is free
+    int64_t version     # the sum of the two versions of the nodes at the last test; 0 before the first
+    bint fits
+
+
 @cython.final
 cdef class InOrderStrategy(Strategy):
     cdef QueueScan scan
@@ -24,15 +29,21 @@ cdef class InOrderStrategy(Strategy):
     cdef Quota quota                    # None without quotas; a job is charged while it has a Pod
     cdef bint blocking                  # the first blocked unit ends the decision
     cdef const uint8_t[::1] preempts_J  # whether the scheduler may preempt for the job
+    cdef bint has_trials                # whether any job may need a trial
+    cdef bint has_preemption            # whether any may preempt
+    cdef object read_shapes             # returns ``shape_J``
+    cdef const int64_t[::1] shape_J     # equal for jobs that fit in the same places; set with ``shape_test_S``
+    cdef ShapeTest *shape_test_S        # NULL until it is first needed
     cdef int64_t[::1] limits            # a typed view of ``limit_N``
 
     # The current decision:
     cdef Phase phase
+    cdef int64_t scanned_ns             # when the scan last began at the front
     cdef Py_ssize_t job                 # the job whose units are being tried, or -1 between two jobs
     cdef Py_ssize_t next_pod            # the units of ``job`` before this Pod have been tried
     cdef Py_ssize_t first_blocked       # the first unit that could not start, or -1
 
     cdef int choose(self, Py_ssize_t job) except -1
     cdef bint can_start(self, Py_ssize_t job) except -1
-    cdef bint can_start_more(self) except -1
+    cdef bint can_start_any(self, bint counts_preemption) except -1
     cdef int rank_again(self, int64_t now_ns) except -1

@@ -1,3 +1,5 @@
+from collections.abc import Callable
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -10,7 +12,7 @@ class InOrderStrategy(Strategy):
         self,
         fit: FitTest,
         order: Order,
-        shape_J: NDArray[np.int64],
+        read_shapes: Callable[[], NDArray[np.int64]],
         blocking: bool,
         reservations: Reservations | None,
         preempts_J: NDArray[np.bool_],

@@ -16,10 +16,13 @@ the user can choose again. If the chosen job cannot start at all, it counts as b
 """
 
 cimport cython
+from cpython.mem cimport PyMem_Free
 
+from kubesim._core.batch.bit_set cimport next_member
 from kubesim._core.batch.jobs cimport WAITING, size_of
+from kubesim._core.batch.memory cimport zeroed
 from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest
-from kubesim._core.batch.order cimport Order, RankedOrder
+from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.strategy cimport FINISH, REPEAT, START, START_WITHIN_LIMITS, Action, FitTest, is_misfit
 
 import numpy as np
@@ -32,21 +35,28 @@ cdef class InOrderStrategy(Strategy):
     Args:
         fit: Tells whether a unit fits.
         order: The waiting jobs. Its filter has the quota, if there is one.
-        shape_J: A number that is equal for jobs that fit in the same places.
+        read_shapes: Returns each job's *shape*, a number that is equal for jobs that fit in the same places.
         blocking: Whether a decision ends at the first blocked unit. It is ignored with backfilling.
         reservations: None without backfilling.
         preempts_J: Whether each job may preempt others.
     """
 
-    def __init__(self, FitTest fit, Order order, shape_J, bint blocking, Reservations reservations, preempts_J):
+    def __init__(self, FitTest fit, Order order, read_shapes, bint blocking, Reservations reservations, preempts_J):
         Strategy.__init__(self, fit, order)
         self.reservations = reservations
         self.blocking = blocking and reservations is None
         self.scan = QueueScan(order, self.blocking, yields_misfits=reserves_for_all(self))
-        self.misfits = Misfits(shape_J)
+        self.read_shapes = read_shapes
+        # A blocking queue stops at the first job that does not fit, so it need not know which others are like it.
+        self.misfits = Misfits(np.zeros(len(preempts_J), np.int64) if self.blocking else read_shapes())
         self.quota = order.job_filter.quota
         self.preempts_J = preempts_J.view(np.uint8)
+        self.has_trials = np.count_nonzero(fit.needs_trial_J) > 0
+        self.has_preemption = np.count_nonzero(preempts_J) > 0
         self.limits = self.limit_N
+
+    def __dealloc__(self):
+        PyMem_Free(self.shape_test_S)
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
         """Update the job's estimated run time, its charge to the quota, and whether it is in the order."""
@@ -71,7 +81,9 @@ cdef class InOrderStrategy(Strategy):
         return go_to_front(self, now_ns)
 
     cdef int rank_again(self, int64_t now_ns) except -1:
-        """Call the rank function within a decision. If the order is the same, go on with the same reservations."""
+        """Rank the jobs within a decision. If the order is the same, go on with the same reservations."""
+        if is_rescan_harmless(self, now_ns):  # then the two orders need not be compared, which is dear
+            return self.begin(now_ns)
         return go_to_front(self, now_ns) if self.order.rank_again(now_ns) else 0
 
     cdef int choose(self, Py_ssize_t job) except -1:
@@ -85,16 +97,20 @@ cdef class InOrderStrategy(Strategy):
 
     cdef bint can_start(self, Py_ssize_t job) except -1:
         """Return whether a job's quota admits it, and its first queued unit fits now."""
-        cdef Py_ssize_t unit = self.jobs.next_queued(job, start=0)
-        return is_admitted(self, job, unit) and self.fit.fits_now(unit)
+        return can_start_now(self, job)
 
-    cdef bint can_start_more(self) except -1:
-        """Return whether any job of a ranked queue could start if it came first. The scan keeps its place."""
-        cdef RankedOrder order = self.order
-        cdef Py_ssize_t position, job
-        for position in range(order.ranked_count):
-            job = order.ranked[position].job
-            if order.is_member_J[job] and (self.can_start(job) or can_preempt(self, job)):
+    cdef bint can_start_any(self, bint counts_preemption) except -1:
+        """Return whether any job of the last ranking could start if it came first. The scan of a ranked queue keeps its place."""
+        cdef Py_ssize_t job = -1
+        cdef bint tries_preemption = counts_preemption and self.has_preemption
+        # A user's plugin sees the order of the trials. Without those any order will do, and the queued jobs are the quickest to list.
+        if self.has_trials or self.order.has_joined:
+            for job in self.order.members_Q().tolist():
+                if can_start_now(self, job) or (tries_preemption and can_preempt(self, job)):
+                    return True
+            return False
+        while (job := next_member(&self.jobs.queued_jobs, job + 1)) >= 0:
+            if can_start_now(self, job) or (tries_preemption and can_preempt(self, job)):
                 return True
         return False
 
@@ -124,7 +140,44 @@ cdef inline int go_to_front(InOrderStrategy self, int64_t now_ns) except -1:
         self.reservations.clear(now_ns)
     self.misfits.clear()
     self.first_blocked = -1
+    self.scanned_ns = now_ns
     return self.choose(-1)
+
+
+cdef inline bint is_rescan_harmless(InOrderStrategy self, int64_t now_ns) noexcept:
+    """Return whether, in an unchanged order, a scan from the front would do just what the present scan will do."""
+    if self.quota is not None or now_ns != self.scanned_ns:
+        return False
+    if self.first_blocked < 0:  # the present scan has passed over no job
+        return True
+    # A blocked job stays blocked while less and less is free, unless more than amounts decide. A reservation could move to other nodes.
+    return self.reservations is None and not self.has_trials and not self.has_preemption
+
+
+cdef int create_shape_tests(InOrderStrategy self) except -1:
+    self.shape_J = self.read_shapes()
+    self.shape_test_S = <ShapeTest *> zeroed(self.shape_J.shape[0] * sizeof(ShapeTest))
+    return 0
+
+
+cdef inline bint shape_fits(InOrderStrategy self, Py_ssize_t job) except -1:
+    """Return whether the first unit of a job that needs no trial fits now. Each shape is tested once, until the nodes change."""
+    if self.shape_test_S == NULL:
+        create_shape_tests(self)
+    cdef ShapeTest *test = &self.shape_test_S[self.shape_J[job]]
+    cdef int64_t version = self.resources.layout_version + self.resources.partitions.version  # both only grow
+    if test.version != version:
+        test[0] = ShapeTest(version, self.fit.fits_now(self.jobs.first_pod_J[job]))
+    return test.fits
+
+
+cdef inline bint can_start_now(InOrderStrategy self, Py_ssize_t job) except -1:
+    """See ``InOrderStrategy.can_start``."""
+    cdef Py_ssize_t unit = self.jobs.first_pod_J[job]
+    if self.jobs.state_P[unit] == WAITING and not self.fit.needs_trial_J[job]:
+        return shape_fits(self, job) and is_admitted(self, job, unit)
+    unit = self.jobs.next_queued(job, start=0)
+    return is_admitted(self, job, unit) and self.fit.fits_now(unit)
 
 
 cdef bint can_preempt(InOrderStrategy self, Py_ssize_t job) except -1:

@@ -21,31 +21,18 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t
 from kubesim._core.batch.job_filter cimport PASSES, SEVERAL, TOO_LARGE, JobFilter, passes_all
 from kubesim._core.batch.memory cimport zeroed
 from kubesim._core.batch.node_resources cimport partition_of
-from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.partitions cimport Partitions
 from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np
 
 cdef enum:
     LEAF_JOBS_MAX = 8  # shrinks to 1
-    ROOT = 0
-    NO_RANK = 0x7FFFFFFF  # greater than every real rank
 
 
-cdef struct Subtree:
-    int32_t rank               # the lowest rank of its visible members, or NO_RANK
-    int32_t parent             # -1 for the root
-    int32_t right              # its right child, or 0 in a leaf. The left child is the next subtree
-    int32_t start, end         # its range of ``slots``
-    int32_t owner, partition   # the one that all its jobs share, or SEVERAL
-    int64_t too_large_at       # ``partitions.version`` when a search last found all its visible members too large, or 0
-
-
-cdef struct Slot:  # a job's place in the tree
-    int32_t job
-    int32_t leaf
-    int32_t rank  # NO_RANK unless the job is visible
+cdef struct Listing:
+    int32_t *jobs
+    Py_ssize_t count      # may exceed ``count_max``; the further jobs are not written
+    Py_ssize_t count_max
 
 
 @cython.final
@@ -57,29 +44,15 @@ cdef class IndexedOrder(Order):
         rank_J: Each job's position in the order.
         code_J: A non-negative number for each job. The tree splits the jobs by the highest bit in which their codes differ. The search is
             fastest if the bits give the partition first, then the owner, and then the profile.
+        group_shift: Jobs with an equal ``code >> group_shift`` are a *group*. Each group gets a subtree of its own.
     """
 
-    cdef Partitions partitions  # None if the filter has no sizes
-    cdef const int64_t[::1] rank_J
-    cdef Subtree *subtrees      # in pre-order
-    cdef Py_ssize_t subtree_count
-    cdef int64_t *minimum_TX    # the minimum profile of each subtree's members, and one more row as scratch space
-    cdef Slot *slots            # sorted by code
-    cdef int32_t *slot_J
-    cdef int32_t *job_by_rank
-    cdef Py_ssize_t member_count
-    cdef uint8_t *is_taken_J
-    cdef int32_t *taken         # the jobs that ``take`` has returned since the last ``rewind``
-    cdef Py_ssize_t taken_count
-    # The job that was taken last, if it is not hidden yet, or -1. The next search hides it, which saves the work if ``rewind`` comes first.
-    cdef Py_ssize_t unhidden
-    cdef int32_t best_rank      # the lowest rank of a passing job that the current search has found
-
-    def __init__(self, JobFilter job_filter not None, rank_J, code_J):
+    def __init__(self, JobFilter job_filter not None, rank_J, code_J, int group_shift=63):
         cdef Py_ssize_t slot, job, count = len(rank_J)
         self.job_filter = job_filter
         self.partitions = job_filter.resources.partitions if job_filter.size_width else None
         self.rank_J = rank_J
+        self.group_shift = group_shift
         self.is_member_J = np.zeros(count, np.uint8)
         self.is_taken_J = <uint8_t *> zeroed(count)
         self.taken = <int32_t *> zeroed(count * sizeof(int32_t))
@@ -94,7 +67,7 @@ cdef class IndexedOrder(Order):
             self.slots[slot] = Slot(job, ROOT, NO_RANK)
             self.slot_J[job] = slot
             self.job_by_rank[self.rank_J[job]] = job
-        self.build_tree(code_J.take(by_code))
+        build_tree(self, code_J.take(by_code))
 
     def __dealloc__(self):
         PyMem_Free(self.subtrees)
@@ -111,11 +84,11 @@ cdef class IndexedOrder(Order):
         self.member_count += <int> is_member - <int> self.is_member_J[job]
         self.is_member_J[job] = is_member
         if self.job_filter.width:
-            self.update_minima(self.slots[self.slot_J[job]].leaf)
+            update_minima(self, self.slots[self.slot_J[job]].leaf)
         if not is_member:
-            self.hide(job)
+            hide(self, job)
         elif not self.is_taken_J[job]:
-            self.show(job)
+            show(self, job)
         return 0
 
     cdef int rewind(self) except -1:
@@ -126,27 +99,22 @@ cdef class IndexedOrder(Order):
             job = self.taken[self.taken_count]
             self.is_taken_J[job] = False
             if self.is_member_J[job]:
-                self.show(job)
+                show(self, job)
         return 0
 
     cdef Py_ssize_t peek(self) except -2:
-        if self.unhidden >= 0:
-            self.hide(self.unhidden)
-            self.unhidden = -1
+        self.hide_taken()
         if passes_all(self.job_filter):
             self.best_rank = self.subtrees[<int> ROOT].rank
         else:
             self.best_rank = NO_RANK
-            self.search(ROOT)
+            search_subtree(self, ROOT)
         return -1 if self.best_rank == NO_RANK else self.job_by_rank[self.best_rank]
 
     cdef Py_ssize_t take(self) except -2:
         cdef Py_ssize_t job = self.peek()
         if job >= 0:
-            self.is_taken_J[job] = True
-            self.taken[self.taken_count] = job
-            self.taken_count += 1
-            self.unhidden = job
+            self.mark_taken(job)
         return job
 
     def members_Q(self):
@@ -154,166 +122,231 @@ cdef class IndexedOrder(Order):
         self.rewind()
         members = np.empty(self.member_count, np.int64)
         cdef int64_t *values = <int64_t *> memory_of(members, self.member_count * sizeof(int64_t))
-        self.write_ranks(ROOT, values)
+        write_ranks(self, ROOT, values)
         members.sort()
         for position in range(self.member_count):
             values[position] = self.job_by_rank[values[position]]
         return members
 
-    # ---- building ------------------------------------------------------------------------------------------------------------
-
-    cdef int build_tree(self, sorted_codes) except -1:
-        cdef Py_ssize_t cell, job_count = len(sorted_codes)
-        cdef const int64_t *codes = <int64_t *> memory_of(sorted_codes, job_count * sizeof(int64_t))
-        cdef Py_ssize_t count = count_subtrees(codes, 0, job_count)
-        self.subtrees = <Subtree *> zeroed(count * sizeof(Subtree))
-        self.minimum_TX = <int64_t *> zeroed((count + 1) * self.job_filter.width * sizeof(int64_t))
-        for cell in range(count * self.job_filter.width):
-            self.minimum_TX[cell] = INT64_MAX
-        self.add_subtree(codes, 0, job_count, -1)
-        return 0
-
-    cdef Subtree *add_subtree(self, const int64_t *codes, Py_ssize_t start, Py_ssize_t end, Py_ssize_t parent) noexcept:
-        """Build the subtree of a range of slots."""
-        cdef Py_ssize_t index = self.subtree_count
-        cdef Subtree *subtree = &self.subtrees[index]
-        self.subtree_count += 1
-        subtree[0] = Subtree(NO_RANK, parent, 0, start, end, SEVERAL, SEVERAL, 0)
-        if end - start <= LEAF_JOBS_MAX:
-            self.fill_leaf(index)
-            return subtree
-        cdef Py_ssize_t middle = split(codes, start, end)
-        cdef const Subtree *left = self.add_subtree(codes, start, middle, index)
-        subtree.right = self.subtree_count
-        cdef const Subtree *right = self.add_subtree(codes, middle, end, index)
-        subtree.owner = common(left.owner, right.owner)
-        subtree.partition = common(left.partition, right.partition)
-        return subtree
-
-    cdef void fill_leaf(self, Py_ssize_t index) noexcept:
-        cdef Subtree *leaf = &self.subtrees[index]
-        cdef Py_ssize_t slot, owner, partition
-        for slot in range(leaf.start, leaf.end):
-            self.slots[slot].leaf = index
-            if self.job_filter.quota is not None:
-                owner = self.job_filter.quota.owner_J[self.slots[slot].job]
-                leaf.owner = owner if slot == leaf.start else common(leaf.owner, owner)
-            if self.partitions is not None:
-                partition = partition_of(self.job_filter.resources, self.slots[slot].job)
-                leaf.partition = partition if slot == leaf.start else common(leaf.partition, partition)
-
-    # ---- searching -----------------------------------------------------------------------------------------------------------
-
-    cdef inline bint search(self, Py_ssize_t index) except -1:
+    cdef bint search(self, Py_ssize_t index) except -1:
         """Look in a subtree for a job that passes the filter and precedes ``best_rank``, and lower ``best_rank`` to the first such job's.
 
         Return True if all the subtree's visible members proved too large, and False if some are not, or were not tested.
         """
-        cdef Subtree *subtree = &self.subtrees[index]
-        if subtree.rank == NO_RANK:
-            return True
-        cdef bint checks_size = self.job_filter.checks_resources and subtree.partition != SEVERAL
-        if checks_size and subtree.too_large_at >= self.partitions.items[subtree.partition].gained_at:
-            return True
-        if subtree.rank >= self.best_rank or not self.search_within(index):
-            return False
-        subtree.too_large_at = self.partitions.version
+        return search_subtree(self, index)
+
+    cdef Py_ssize_t list_passing(self, int32_t *jobs, Py_ssize_t count_max) except -2:
+        """Write the visible members that pass the filter to ``jobs``, in any order. Return their number, or -1 if there are too many."""
+        cdef Listing listing = Listing(jobs, 0, count_max)
+        list_subtree(self, ROOT, &listing)
+        return listing.count if listing.count <= count_max else -1
+
+    cdef void mark_taken(self, Py_ssize_t job) noexcept:
+        """Keep the job that a search has just found from later searches, each of which must begin with ``hide_taken``."""
+        self.is_taken_J[job] = True
+        self.taken[self.taken_count] = job
+        self.taken_count += 1
+        self.unhidden = job
+
+    cdef void hide_taken(self) noexcept:
+        if self.unhidden >= 0:
+            hide(self, self.unhidden)
+            self.unhidden = -1
+
+
+# ---- building ----------------------------------------------------------------------------------------------------------------
+
+cdef int build_tree(IndexedOrder self, sorted_codes) except -1:
+    cdef Py_ssize_t cell, job_count = len(sorted_codes)
+    cdef const int64_t *codes = <int64_t *> memory_of(sorted_codes, job_count * sizeof(int64_t))
+    cdef Py_ssize_t count = count_subtrees(self, codes, 0, job_count)
+    self.subtrees = <Subtree *> zeroed(count * sizeof(Subtree))
+    self.minimum_TX = <int64_t *> zeroed((count + 1) * self.job_filter.width * sizeof(int64_t))
+    for cell in range(count * self.job_filter.width):
+        self.minimum_TX[cell] = INT64_MAX
+    add_subtree(self, codes, 0, job_count, -1)
+    return 0
+
+
+cdef Subtree *add_subtree(IndexedOrder self, const int64_t *codes, Py_ssize_t start, Py_ssize_t end, Py_ssize_t parent) noexcept:
+    """Build the subtree of a range of slots."""
+    cdef Py_ssize_t index = self.subtree_count
+    cdef Subtree *subtree = &self.subtrees[index]
+    self.subtree_count += 1
+    subtree[0] = Subtree(NO_RANK, parent, 0, start, end, SEVERAL, SEVERAL, 0)
+    if is_leaf(self, codes, start, end):
+        fill_leaf(self, index)
+        return subtree
+    cdef Py_ssize_t middle = split(codes, start, end)
+    cdef const Subtree *left = add_subtree(self, codes, start, middle, index)
+    subtree.right = self.subtree_count
+    cdef const Subtree *right = add_subtree(self, codes, middle, end, index)
+    subtree.owner = common(left.owner, right.owner)
+    subtree.partition = common(left.partition, right.partition)
+    return subtree
+
+
+cdef void fill_leaf(IndexedOrder self, Py_ssize_t index) noexcept:
+    cdef Subtree *leaf = &self.subtrees[index]
+    cdef Py_ssize_t slot, owner, partition
+    for slot in range(leaf.start, leaf.end):
+        self.slots[slot].leaf = index
+        if self.job_filter.quota is not None:
+            owner = self.job_filter.quota.owner_J[self.slots[slot].job]
+            leaf.owner = owner if slot == leaf.start else common(leaf.owner, owner)
+        if self.partitions is not None:
+            partition = partition_of(self.job_filter.resources, self.slots[slot].job)
+            leaf.partition = partition if slot == leaf.start else common(leaf.partition, partition)
+
+
+# ---- searching ---------------------------------------------------------------------------------------------------------------
+
+cdef inline bint search_subtree(IndexedOrder self, Py_ssize_t index) except -1:
+    """See ``IndexedOrder.search``."""
+    cdef Subtree *subtree = &self.subtrees[index]
+    if subtree.rank == NO_RANK or is_still_too_large(self, subtree):
         return True
+    if subtree.rank >= self.best_rank or not search_within(self, index):
+        return False
+    subtree.too_large_at = self.partitions.version
+    return True
 
-    cdef bint search_within(self, Py_ssize_t index) except -1:
-        """Do the work of ``search`` for a subtree that it cannot skip."""
-        cdef const Subtree *subtree = &self.subtrees[index]
-        cdef int verdict = self.job_filter.judge(self.minimum_of(index), subtree.owner, subtree.partition)
-        if verdict != PASSES:
-            return verdict == TOO_LARGE
-        if not subtree.right:
-            return self.search_leaf(subtree)
-        # Search the child with the lower rank first, since its result often rules out the other child.
-        cdef bint is_left_first = self.subtrees[index + 1].rank == subtree.rank
-        cdef bint is_first_too_large = self.search(index + 1 if is_left_first else subtree.right)
-        cdef bint is_second_too_large = self.search(subtree.right if is_left_first else index + 1)
-        return is_first_too_large and is_second_too_large
 
-    cdef inline bint search_leaf(self, const Subtree *leaf) except -1:
-        cdef bint are_all_too_large = True
-        cdef Slot slot
-        cdef int verdict
-        for slot in self.slots[leaf.start : leaf.end]:
-            if slot.rank < self.best_rank:
-                verdict = self.job_filter.judge_job(slot.job)
-                are_all_too_large &= verdict == TOO_LARGE
-                if verdict == PASSES:
-                    self.best_rank = slot.rank
-            elif slot.rank != NO_RANK:
-                are_all_too_large = False
-        return are_all_too_large
+cdef bint search_within(IndexedOrder self, Py_ssize_t index) except -1:
+    """Do the work of ``search_subtree`` for a subtree that it cannot skip."""
+    cdef const Subtree *subtree = &self.subtrees[index]
+    cdef int verdict = judge_subtree(self, index)
+    if verdict != PASSES:
+        return verdict == TOO_LARGE
+    if not subtree.right:
+        return search_leaf(self, subtree)
+    # Search the child with the lower rank first, since its result often rules out the other child.
+    cdef bint is_left_first = self.subtrees[index + 1].rank == subtree.rank
+    cdef bint is_first_too_large = search_subtree(self, index + 1 if is_left_first else subtree.right)
+    cdef bint is_second_too_large = search_subtree(self, subtree.right if is_left_first else index + 1)
+    return is_first_too_large and is_second_too_large
 
-    cdef int64_t *write_ranks(self, Py_ssize_t index, int64_t *ranks) noexcept:
-        """Write the ranks of a subtree's visible members, and return the address after the last."""
-        cdef const Subtree *subtree = &self.subtrees[index]
-        cdef Slot slot
-        if subtree.rank == NO_RANK:
-            return ranks
-        if subtree.right:
-            return self.write_ranks(subtree.right, self.write_ranks(index + 1, ranks))
-        for slot in self.slots[subtree.start : subtree.end]:
-            if slot.rank != NO_RANK:
-                ranks[0] = slot.rank
-                ranks += 1
+
+cdef inline bint search_leaf(IndexedOrder self, const Subtree *leaf) except -1:
+    cdef bint are_all_too_large = True
+    cdef Slot slot
+    cdef int verdict
+    for slot in self.slots[leaf.start : leaf.end]:
+        if slot.rank < self.best_rank:
+            verdict = self.job_filter.judge_job(slot.job)
+            are_all_too_large &= verdict == TOO_LARGE
+            if verdict == PASSES:
+                self.best_rank = slot.rank
+        elif slot.rank != NO_RANK:
+            are_all_too_large = False
+    return are_all_too_large
+
+
+cdef bint list_subtree(IndexedOrder self, Py_ssize_t index, Listing *listing) except -1:
+    """Add a subtree's passing members to a listing, until that overflows. Return whether all its visible members proved too large."""
+    cdef Subtree *subtree = &self.subtrees[index]
+    if subtree.rank == NO_RANK or is_still_too_large(self, subtree):
+        return True
+    if listing.count > listing.count_max:
+        return False
+    cdef int verdict = judge_subtree(self, index)
+    cdef bint are_all_too_large = verdict == TOO_LARGE
+    if verdict == PASSES and subtree.right:
+        are_all_too_large = list_subtree(self, index + 1, listing)
+        are_all_too_large &= list_subtree(self, subtree.right, listing)
+    elif verdict == PASSES:
+        are_all_too_large = list_leaf(self, subtree, listing)
+    if are_all_too_large:
+        subtree.too_large_at = self.partitions.version
+    return are_all_too_large
+
+
+cdef inline bint list_leaf(IndexedOrder self, const Subtree *leaf, Listing *listing) except -1:
+    cdef bint are_all_too_large = True
+    cdef Slot slot
+    cdef int verdict
+    for slot in self.slots[leaf.start : leaf.end]:
+        if slot.rank == NO_RANK:
+            continue
+        verdict = self.job_filter.judge_job(slot.job)
+        are_all_too_large &= verdict == TOO_LARGE
+        if verdict == PASSES and listing.count < listing.count_max:
+            listing.jobs[listing.count] = slot.job
+        listing.count += verdict == PASSES
+    return are_all_too_large
+
+
+cdef int64_t *write_ranks(IndexedOrder self, Py_ssize_t index, int64_t *ranks) noexcept:
+    """Write the ranks of a subtree's visible members, and return the address after the last."""
+    cdef const Subtree *subtree = &self.subtrees[index]
+    cdef Slot slot
+    if subtree.rank == NO_RANK:
         return ranks
-
-    # ---- updating ------------------------------------------------------------------------------------------------------------
-
-    cdef inline int64_t *minimum_of(self, Py_ssize_t index) noexcept:
-        return self.minimum_TX + index * self.job_filter.width
-
-    cdef inline void show(self, Py_ssize_t job) noexcept:
-        cdef Slot *slot = &self.slots[self.slot_J[job]]
-        cdef Py_ssize_t index = slot.leaf
+    if subtree.right:
+        return write_ranks(self, subtree.right, write_ranks(self, index + 1, ranks))
+    for slot in self.slots[subtree.start : subtree.end]:
         if slot.rank != NO_RANK:
-            return
-        slot.rank = self.rank_J[job]
-        while index >= 0:
-            self.subtrees[index].rank = min(self.subtrees[index].rank, slot.rank)
-            self.subtrees[index].too_large_at = 0
-            index = self.subtrees[index].parent
+            ranks[0] = slot.rank
+            ranks += 1
+    return ranks
 
-    cdef inline void hide(self, Py_ssize_t job) noexcept:
-        cdef Slot *slot = &self.slots[self.slot_J[job]]
-        cdef Py_ssize_t index = slot.leaf
-        cdef int32_t rank = slot.rank
-        if rank == NO_RANK:
-            return
-        slot.rank = NO_RANK
-        while index >= 0 and self.subtrees[index].rank == rank:
-            self.subtrees[index].rank = self.lowest_rank(index)
-            index = self.subtrees[index].parent
 
-    cdef inline int32_t lowest_rank(self, Py_ssize_t index) noexcept:
-        cdef const Subtree *subtree = &self.subtrees[index]
-        cdef int32_t rank = NO_RANK
-        cdef Slot slot
-        if subtree.right:
-            return min(self.subtrees[index + 1].rank, self.subtrees[subtree.right].rank)
-        for slot in self.slots[subtree.start : subtree.end]:
-            rank = min(rank, slot.rank)
-        return rank
+# ---- updating ----------------------------------------------------------------------------------------------------------------
 
-    cdef void update_minima(self, Py_ssize_t leaf) noexcept:
-        """Recompute the minimum profile of a leaf and of its ancestors, until one stays the same."""
-        cdef Py_ssize_t column, right, index = leaf, width = self.job_filter.width
-        cdef int64_t *of_leaf = self.minimum_of(self.subtree_count)
-        cdef Slot slot
-        for column in range(width):
-            of_leaf[column] = INT64_MAX
-        for slot in self.slots[self.subtrees[leaf].start : self.subtrees[leaf].end]:
-            if self.is_member_J[slot.job]:
-                set_minimum(of_leaf, of_leaf, self.job_filter.profile_of(slot.job), width)
-        cdef bint has_changed = set_minimum(self.minimum_of(leaf), of_leaf, of_leaf, width)
-        while has_changed and index != ROOT:
-            index = self.subtrees[index].parent
-            right = self.subtrees[index].right
-            has_changed = set_minimum(self.minimum_of(index), self.minimum_of(index + 1), self.minimum_of(right), width)
+cdef inline int64_t *minimum_of(IndexedOrder self, Py_ssize_t index) noexcept:
+    return self.minimum_TX + index * self.job_filter.width
+
+
+cdef inline void show(IndexedOrder self, Py_ssize_t job) noexcept:
+    cdef Slot *slot = &self.slots[self.slot_J[job]]
+    cdef Py_ssize_t index = slot.leaf
+    if slot.rank != NO_RANK:
+        return
+    slot.rank = self.rank_J[job]
+    while index >= 0:
+        self.subtrees[index].rank = min(self.subtrees[index].rank, slot.rank)
+        self.subtrees[index].too_large_at = 0
+        index = self.subtrees[index].parent
+
+
+cdef inline void hide(IndexedOrder self, Py_ssize_t job) noexcept:
+    cdef Slot *slot = &self.slots[self.slot_J[job]]
+    cdef Py_ssize_t index = slot.leaf
+    cdef int32_t rank = slot.rank
+    if rank == NO_RANK:
+        return
+    slot.rank = NO_RANK
+    while index >= 0 and self.subtrees[index].rank == rank:
+        self.subtrees[index].rank = lowest_rank(self, index)
+        index = self.subtrees[index].parent
+
+
+cdef inline int32_t lowest_rank(IndexedOrder self, Py_ssize_t index) noexcept:
+    cdef const Subtree *subtree = &self.subtrees[index]
+    cdef int32_t rank = NO_RANK
+    cdef Slot slot
+    if subtree.right:
+        return min(self.subtrees[index + 1].rank, self.subtrees[subtree.right].rank)
+    for slot in self.slots[subtree.start : subtree.end]:
+        rank = min(rank, slot.rank)
+    return rank
+
+
+cdef void update_minima(IndexedOrder self, Py_ssize_t leaf) noexcept:
+    """Recompute the minimum profile of a leaf and of its ancestors, until one stays the same."""
+    cdef Py_ssize_t column, right, index = leaf, width = self.job_filter.width
+    cdef int64_t *of_leaf = minimum_of(self, self.subtree_count)
+    cdef Slot slot
+    for column in range(width):
+        of_leaf[column] = INT64_MAX
+    for slot in self.slots[self.subtrees[leaf].start : self.subtrees[leaf].end]:
+        if self.is_member_J[slot.job]:
+            set_minimum(of_leaf, of_leaf, self.job_filter.profile_of(slot.job), width)
+    cdef bint has_changed = set_minimum(minimum_of(self, leaf), of_leaf, of_leaf, width)
+    while has_changed and index != ROOT:
+        index = self.subtrees[index].parent
+        right = self.subtrees[index].right
+        has_changed = set_minimum(minimum_of(self, index), minimum_of(self, index + 1), minimum_of(self, right), width)
 
 
 cdef inline bint set_minimum(int64_t *target, const int64_t *first, const int64_t *second, Py_ssize_t width) noexcept:
@@ -349,8 +382,12 @@ cdef Py_ssize_t split(const int64_t *codes, Py_ssize_t start, Py_ssize_t end) no
     return high
 
 
-cdef Py_ssize_t count_subtrees(const int64_t *codes, Py_ssize_t start, Py_ssize_t end) noexcept:
-    if end - start <= LEAF_JOBS_MAX:
+cdef inline bint is_leaf(IndexedOrder self, const int64_t *codes, Py_ssize_t start, Py_ssize_t end) noexcept:
+    return end - start <= LEAF_JOBS_MAX and codes[start] >> self.group_shift == codes[end - 1] >> self.group_shift
+
+
+cdef Py_ssize_t count_subtrees(IndexedOrder self, const int64_t *codes, Py_ssize_t start, Py_ssize_t end) noexcept:
+    if is_leaf(self, codes, start, end):
         return 1
     cdef Py_ssize_t middle = split(codes, start, end)
-    return 1 + count_subtrees(codes, start, middle) + count_subtrees(codes, middle, end)
+    return 1 + count_subtrees(self, codes, start, middle) + count_subtrees(self, codes, middle, end)

@@ -3,6 +3,8 @@
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
+from kubesim._core.batch.bit_set cimport BitSet
+from kubesim._core.batch.holdings cimport Holdings
 from kubesim._core.replay.progress cimport Progress
 
 cdef enum:  # the state of a unit
@@ -28,16 +30,20 @@ cdef class Jobs:
     cdef int64_t[::1] remaining_ns_P       # while it is WAITING: its work left, cached because a sort reads it for the whole queue
     cdef int32_t[::1] queued_J             # the number of the job's units that are WAITING or SUBMITTED
     cdef int32_t[::1] active_J             # the number of the job's units that are SUBMITTED or RUNNING
+    cdef int32_t[::1] bound_J              # the number of the job's Pods that have a node
     cdef int64_t[::1] search_start_J       # where the search for the job's queued units starts; none before it is queued
     cdef int64_t[::1] started_ns_J         # when its first unit first started, or -1
     cdef int64_t[::1] ended_ns_J           # when its last unit ended, or -1
     cdef int64_t[::1] ended_jobs           # the first ``ended_count`` entries are the jobs that have ended, in that order
     cdef Py_ssize_t ended_count
+    cdef BitSet queued_jobs, bound_jobs    # those whose ``queued_J`` or ``bound_J`` is not 0
+    cdef public Holdings holdings          # of the Pods that have a node; None until they are first needed
     cdef readonly Py_ssize_t queued_count  # the number of queued units of all jobs
     cdef readonly Py_ssize_t ending_count  # the number of running units that will end
 
     cdef Py_ssize_t next_queued(self, Py_ssize_t job, Py_ssize_t start) noexcept
     cdef void set_state(self, Py_ssize_t unit, int state, int64_t now_ns) noexcept
+    cdef void count_bound(self, Py_ssize_t pod, int change) noexcept
     cdef void end(self, Py_ssize_t job, int64_t now_ns) noexcept
     cdef double mean_seconds(self, Py_ssize_t job, int measure) noexcept
 

@@ -8,14 +8,20 @@ The suffix of an array's name gives its length: J jobs, P Pods, Q the jobs that 
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_FromStringAndSize
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.mem cimport PyMem_Free
 from libc.math cimport INFINITY, NAN
 
+from kubesim._core.batch.bit_set cimport allocate_bits, next_member, set_member
+from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.position cimport ENDLESS
 from kubesim._core.replay.progress cimport RUNNING_TOTAL
 
 import numpy as np
 
 cdef object frombuffer = np.frombuffer
+cdef object BOOL = np.dtype(bool)
+cdef object INT64 = np.dtype(np.int64)
 
 cpdef enum:  # what ``Jobs.seconds`` can measure
     REMAINING  # the work left, with the cost of resuming
@@ -45,8 +51,15 @@ cdef class Jobs:
         self.remaining_ns_P = np.zeros(trace.pod_count, np.int64)
         self.queued_J = np.zeros(trace.job_count, np.int32)
         self.active_J = np.zeros(trace.job_count, np.int32)
+        self.bound_J = np.zeros(trace.job_count, np.int32)
         self.search_start_J = np.array(trace.first_pod_J, np.int64)
         self.started_ns_J, self.ended_ns_J, self.ended_jobs = np.full((3, trace.job_count), -1, np.int64)
+        allocate_bits(&self.queued_jobs, trace.job_count)
+        allocate_bits(&self.bound_jobs, trace.job_count)
+
+    def __dealloc__(self):
+        PyMem_Free(self.queued_jobs.words)
+        PyMem_Free(self.bound_jobs.words)
 
     cdef Py_ssize_t next_queued(self, Py_ssize_t job, Py_ssize_t start) noexcept:
         """Return the job's first queued unit whose index is at least ``start``, or -1.
@@ -72,6 +85,7 @@ cdef class Jobs:
         self.state_P[unit] = state
         self.queued_J[job] += queued
         self.queued_count += queued
+        set_member(&self.queued_jobs, job, self.queued_J[job] > 0)
         self.active_J[job] += <int> is_active(state) - <int> is_active(before)
         if will_end(self, unit):
             self.ending_count += <int> (state == RUNNING) - <int> (before == RUNNING)
@@ -83,28 +97,36 @@ cdef class Jobs:
         elif state == RUNNING and self.started_ns_J[job] < 0:
             self.started_ns_J[job] = now_ns
 
+    cdef void count_bound(self, Py_ssize_t pod, int change) noexcept:
+        """Record that a Pod has got a node (a ``change`` of 1), or has left it (-1)."""
+        cdef Py_ssize_t job = self.job_P[pod]
+        self.bound_P[unit_of(self, pod)] += change
+        self.bound_J[job] += change
+        set_member(&self.bound_jobs, job, self.bound_J[job] > 0)
+        if self.holdings is not None:
+            self.holdings.add(pod, change)
+
     cdef void end(self, Py_ssize_t job, int64_t now_ns) noexcept:
         """Record that a job has ended for good."""
         self.ended_ns_J[job] = now_ns
         self.ended_jobs[self.ended_count] = job
         self.ended_count += 1
 
-    # ---- inputs for the function that ranks jobs -----------------------------------------------------------------------------
+    # ---- inputs for the function that ranks jobs; ``jobs_Q`` is contiguous int64 ---------------------------------------------
 
-    def seconds(self, const int64_t[::1] jobs_Q not None, int measure):
+    def seconds(self, jobs_Q, int measure):
         """Return a measure of each job. A duration is the mean over the job's units. A start or an end that is still to come is NaN."""
-        cdef bytearray seconds = PyByteArray_FromStringAndSize(NULL, jobs_Q.shape[0] * sizeof(double))  # a memoryview costs more to set up
+        cdef Py_ssize_t position, count = len(jobs_Q)
+        cdef const int64_t *job_Q = checked_jobs(self, jobs_Q)
+        cdef bytearray seconds = PyByteArray_FromStringAndSize(NULL, count * sizeof(double))  # a memoryview costs more to set up
         cdef double *out_Q = <double *> <char *> seconds
-        cdef Py_ssize_t position
         cdef int64_t time_ns
-        for position in range(jobs_Q.shape[0]):
-            if not 0 <= jobs_Q[position] < self.started_ns_J.shape[0]:
-                raise IndexError(f"there is no job {jobs_Q[position]}")
+        for position in range(count):
             if measure == STARTED or measure == ENDED:
-                time_ns = self.started_ns_J[jobs_Q[position]] if measure == STARTED else self.ended_ns_J[jobs_Q[position]]
+                time_ns = self.started_ns_J[job_Q[position]] if measure == STARTED else self.ended_ns_J[job_Q[position]]
                 out_Q[position] = NAN if time_ns < 0 else time_ns / 1e9
             else:
-                out_Q[position] = self.mean_seconds(jobs_Q[position], measure)
+                out_Q[position] = self.mean_seconds(job_Q[position], measure)
         return frombuffer(seconds)
 
     cdef double mean_seconds(self, Py_ssize_t job, int measure) noexcept:
@@ -125,16 +147,46 @@ cdef class Jobs:
         return (total_ns if count == 1 else total_ns / count) / 1e9
 
     def waiting(self):
-        """Return the jobs that have a queued unit."""
-        return np.flatnonzero(self.queued_J)
+        """Return the jobs that have a queued unit, in a read-only array."""
+        return array_of(&self.queued_jobs)
+
+    def bound(self):
+        """Return the jobs that have a Pod on a node, in a read-only array."""
+        return array_of(&self.bound_jobs)
 
     def ended(self):
         """Return a view of the jobs that have ended, in that order."""
         return np.asarray(self.ended_jobs)[: self.ended_count]
 
-    def running(self, const int64_t[::1] jobs_Q not None):
+    def running(self, jobs_Q):
         """Return, for each job, whether any of its units is submitted or running."""
-        return np.asarray(self.active_J).take(jobs_Q) > 0
+        cdef Py_ssize_t position, count = len(jobs_Q)
+        cdef const int64_t *job_Q = checked_jobs(self, jobs_Q)
+        cdef bytearray flags = PyByteArray_FromStringAndSize(NULL, count)
+        cdef char *is_running_Q = flags
+        for position in range(count):
+            is_running_Q[position] = self.active_J[job_Q[position]] > 0
+        return frombuffer(flags, BOOL)
+
+
+cdef const int64_t *checked_jobs(Jobs jobs, jobs_Q) except? NULL:
+    """Return the contents of an array of jobs. Raises IndexError if one does not exist, since a user can replace such an array."""
+    cdef Py_ssize_t position, count = len(jobs_Q)
+    cdef const int64_t *job_Q = <const int64_t *> memory_of(jobs_Q, count * sizeof(int64_t))
+    for position in range(count):
+        if not 0 <= job_Q[position] < jobs.queued_J.shape[0]:
+            raise IndexError(f"there is no job {job_Q[position]}")
+    return job_Q
+
+
+cdef object array_of(const BitSet *jobs):
+    cdef bytes memory = PyBytes_FromStringAndSize(NULL, jobs.count * sizeof(int64_t))
+    cdef int64_t *job_Q = <int64_t *> <char *> memory
+    cdef Py_ssize_t position, job = -1
+    for position in range(jobs.count):
+        job = next_member(jobs, job + 1)
+        job_Q[position] = job
+    return frombuffer(memory, INT64)
 
 
 cdef inline bint is_queued(int state) noexcept:

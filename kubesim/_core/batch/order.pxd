@@ -4,25 +4,22 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 
 from kubesim._core.batch.job_filter cimport JobFilter
 from kubesim._core.batch.jobs cimport Jobs
+from kubesim._core.batch.ranking cimport Ranked, Ranking, precedes
 
 
 cdef class Order:
     cdef JobFilter job_filter
     cdef uint8_t[::1] is_member_J  # whether the job is in the order
+    cdef bint has_joined           # with ``rank_again``: whether a job has joined since the last ranking
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1
     cdef int begin(self, int64_t now_ns) except -1
+    cdef bint rank_again(self, int64_t now_ns) except -1
     cdef int rewind(self) except -1
     cdef int list_all(self) except -1
     cdef Py_ssize_t peek(self) except -2
     cdef bint has_any(self) except -1
     cdef Py_ssize_t take(self) except -2
-
-
-cdef struct Ranked:  # a job with what it is sorted by: the higher priority, then the lower key, then the lower index
-    double key
-    int32_t priority
-    int32_t job
 
 
 cdef struct Reading:  # a job's key, as it was first measured in a decision
@@ -41,23 +38,16 @@ cdef class RankedOrder(Order):
     cdef uint8_t *key_state_J       # UNLISTED, KEY_VALID or KEY_STALE
 
     # The source of the keys:
-    cdef int measure                # what ``Jobs.mean_seconds`` is to measure, or -1 if the keys are in ``key_J``
+    cdef int measure                # what ``Jobs.mean_seconds`` is to measure, or -1 if the keys are in ``key_J`` or ``ranking``
     cdef double[::1] key_J
-    cdef object keys                # the function that fills ``key_J`` for each decision, or None
-    cdef object members_array       # its argument: the members, sorted by job index
-    cdef int64_t[::1] members       # a typed view of that
-    cdef Py_ssize_t member_count
+    cdef Ranking ranking            # None without a rank function
+    cdef int32_t *position_J        # each job's position in ``ranking``; any value for a job that is not there
 
     # For ``rank_of``:
     cdef int64_t decision           # counts the decisions, from 1
     cdef Reading *reading_J
     cdef bint is_resumed            # whether ``resume`` was called in this decision
 
+    cdef int sort_ranking(self) except -1
     cdef int resume(self) except -1
     cdef Ranked rank_of(self, Py_ssize_t job) noexcept
-
-
-cdef inline bint precedes(const Ranked *first, const Ranked *second) noexcept nogil:
-    if first.priority != second.priority:
-        return first.priority > second.priority
-    return first.key < second.key or (first.key <= second.key and first.job < second.job)

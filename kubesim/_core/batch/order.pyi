@@ -3,19 +3,15 @@
 Array suffixes give the dimensions: J jobs, Q members.
 """
 
-from collections.abc import Callable
-
 import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.batch.job_filter import JobFilter
 from kubesim._core.batch.jobs import Jobs
+from kubesim._core.batch.ranking import Ranking
 
 class Order:
     def members_Q(self) -> NDArray[np.int64]: ...
 
 class RankedOrder(Order):
-    def __init__(
-        self, job_filter: JobFilter, jobs: Jobs, keys: NDArray[np.int64] | int | Callable[[NDArray[np.int64], int], NDArray[np.float64]]
-    ) -> None: ...
-    def rank_again(self, now_ns: int) -> bool: ...
+    def __init__(self, job_filter: JobFilter, jobs: Jobs, keys: NDArray[np.int64] | int | Ranking) -> None: ...

@@ -3,8 +3,12 @@
 An ``Order`` yields those of its *members* (the jobs that are currently in it) that pass a ``JobFilter``. The filter judges a job by its
 *profile*, a vector of its run time, its requests and its demand for its owner's quota. If a profile passes, so does every smaller one.
 
-``RankedOrder`` is a sorted list, whose order may change with each *decision* (one scheduling round of the queue). For an order that is
-known in advance, indexed_order.pyx has a tree that skips whole groups of jobs.
+``RankedOrder`` is a sorted list, whose order may change with each *decision* (one scheduling round of the queue). There are three other
+kinds of order:
+
+- ``IndexedOrder`` is known in advance, and has a tree that skips whole groups of jobs.
+- ``LazyOrder`` finds the first few jobs of a user's rank function without sorting.
+- ``ShareOrder`` goes by the fair shares of the jobs' owners.
 
 Array suffixes give the dimensions: J jobs, Q members.
 """
@@ -12,12 +16,13 @@ Array suffixes give the dimensions: J jobs, Q members.
 cimport cython
 from cpython.mem cimport PyMem_Free
 from libc.math cimport INFINITY, NAN
+from libc.stdint cimport INT32_MAX
 from libc.stdlib cimport qsort
-from libc.string cimport memmove
 
 from kubesim._core.batch.job_filter cimport PASSES, passes_all
 from kubesim._core.batch.jobs cimport unit_count
 from kubesim._core.batch.memory cimport reallocate, zeroed
+from kubesim._core.batch.ranking cimport ranked_at
 from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np
@@ -32,7 +37,7 @@ cdef enum:  # what a ``RankedOrder`` knows of a job
 
 
 cdef class Order:
-    """The interface of ``IndexedOrder`` and ``RankedOrder``. Between two calls of ``rewind``, the filter may only become stricter."""
+    """The interface of all orders. Between two calls of ``rewind``, the filter may only become stricter."""
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         """Add or remove a job, or note that its profile has changed."""
@@ -41,6 +46,10 @@ cdef class Order:
     cdef int begin(self, int64_t now_ns) except -1:
         """Begin a decision."""
         return self.rewind()
+
+    cdef bint rank_again(self, int64_t now_ns) except -1:
+        """Bring the keys up to date within a decision. Return whether the order has changed; only then is it rewound."""
+        raise NotImplementedError
 
     cdef int rewind(self) except -1:
         """Put back the jobs that were taken."""
@@ -76,7 +85,7 @@ cdef class RankedOrder(Order):
 
     - An array with a fixed key for each job.
     - REMAINING or ELAPSED, to sort by priority and then by that time. It stands still while a job waits, so it is not measured again.
-    - A function ``keys(jobs, now_ns)``. It receives the members in order of arrival, and returns a contiguous float64 array without NaN.
+    - A ``Ranking``, which calls a user's function.
     """
 
     def __init__(self, JobFilter job_filter not None, Jobs jobs not None, keys):
@@ -88,10 +97,9 @@ cdef class RankedOrder(Order):
         self.ranked = <Ranked *> reallocate(NULL, count * sizeof(Ranked))
         self.moved = <Ranked *> reallocate(NULL, count * sizeof(Ranked))
         self.measure = -1
-        if callable(keys):
-            self.keys = keys
-            self.key_J = np.empty(count)
-            self.members = self.members_array = np.empty(count + 1, np.int64)
+        if isinstance(keys, Ranking):
+            self.ranking = keys
+            self.position_J = <int32_t *> zeroed(count * sizeof(int32_t))
         elif isinstance(keys, np.ndarray):
             self.key_J = keys.astype(float)
         else:
@@ -103,35 +111,45 @@ cdef class RankedOrder(Order):
         PyMem_Free(self.key_state_J)
         PyMem_Free(self.ranked)
         PyMem_Free(self.moved)
+        PyMem_Free(self.position_J)
         PyMem_Free(self.reading_J)
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
-        if self.key_state_J[job] == UNLISTED:
-            if not is_member:
-                return 0
-            # NaN differs from any key that the job will get, so ``begin`` will move it to its place.
-            self.ranked[self.listed_count] = Ranked(NAN, self.jobs.priority_J[job] if self.measure >= 0 else 0, job)
-            self.listed_count += 1
-        self.key_state_J[job] = KEY_STALE
-        if self.keys is not None and is_member != self.is_member_J[job]:
-            update_members(self, job, is_member)
+        if self.ranking is not None:
+            if is_member != self.is_member_J[job]:
+                self.ranking.set_member(job, is_member)
+                self.has_joined |= is_member
+        elif self.key_state_J[job] != UNLISTED:
+            self.key_state_J[job] = KEY_STALE
+        elif is_member:
+            append(self, job)
         self.is_member_J[job] = is_member
         return 0
 
     cdef int begin(self, int64_t now_ns) except -1:
         self.decision += 1
         self.is_resumed = False
-        if self.keys is not None:
-            call_keys(self, now_ns)
-        return sort_members(self)
+        if self.ranking is None:
+            return sort_members(self)
+        self.has_joined = False
+        self.ranking.call(now_ns)
+        return self.sort_ranking()
 
-    def rank_again(self, int64_t now_ns):
-        """Call the function of the keys within a decision. Return whether the order has changed; only then is it rewound."""
-        call_keys(self, now_ns)
+    cdef bint rank_again(self, int64_t now_ns) except -1:
+        if self.has_joined:
+            self.begin(now_ns)
+            return True
+        self.ranking.call(now_ns)
+        locate_ranked_jobs(self)
         if is_still_sorted(self):
             return False
-        sort_members(self)
+        place_moved(self, take_out_reranked(self))
         return True
+
+    cdef int sort_ranking(self) except -1:
+        """Sort the jobs of the last call of the rank function."""
+        locate_ranked_jobs(self)
+        return place_moved(self, take_out_reranked(self))
 
     cdef int resume(self) except -1:
         """Sort the present members for the same decision, by the keys that ``rank_of`` gives."""
@@ -156,7 +174,7 @@ cdef class RankedOrder(Order):
         return job
 
     cdef Ranked rank_of(self, Py_ssize_t job) noexcept:
-        """Return what a job would be sorted by. It need not be a member, unless a function gives the keys.
+        """Return what a job would be sorted by. It need not be a member. This does not work with a ``Ranking``.
 
         The first answer holds for the whole decision, even if the job is suspended and charged for a restart.
         """
@@ -169,7 +187,13 @@ cdef class RankedOrder(Order):
 
     def members_Q(self):
         cdef Ranked item
-        return np.array([item.job for item in self.ranked[: self.ranked_count] if self.is_member_J[item.job]], np.int64)
+        cdef Py_ssize_t count = 0
+        members = np.empty(self.ranked_count, np.int64)
+        cdef int64_t *job_Q = <int64_t *> memory_of(members, self.ranked_count * sizeof(int64_t))
+        for item in self.ranked[: self.ranked_count]:
+            job_Q[count] = item.job
+            count += self.is_member_J[item.job]
+        return members[:count]
 
 
 cdef inline Py_ssize_t next_passing(RankedOrder self) except -1:
@@ -183,43 +207,48 @@ cdef inline Py_ssize_t next_passing(RankedOrder self) except -1:
     return self.ranked_count
 
 
-cdef void update_members(RankedOrder self, Py_ssize_t job, bint is_member) noexcept:
-    """Add a job to ``members``, or remove it."""
-    cdef int64_t *members = &self.members[0]
-    cdef Py_ssize_t position = count_below(members, self.member_count, job)
-    if is_member:
-        memmove(&members[position + 1], &members[position], (self.member_count - position) * sizeof(int64_t))
-        members[position] = job
-    else:
-        memmove(&members[position], &members[position + 1], (self.member_count - position - 1) * sizeof(int64_t))
-    self.member_count += 1 if is_member else -1
+cdef inline void append(RankedOrder self, Py_ssize_t job) noexcept:
+    """List a job. Its key is NaN, which differs from any that it will get, so the next sort moves it to its place."""
+    self.ranked[self.listed_count] = Ranked(NAN, self.jobs.priority_J[job] if self.measure >= 0 else 0, job)
+    self.listed_count += 1
+    self.key_state_J[job] = KEY_STALE
 
 
-cdef int call_keys(RankedOrder self, int64_t now_ns) except -1:
-    keys = self.keys(self.members_array[: self.member_count].copy(), now_ns)
-    cdef const double *key_Q = <const double *> memory_of(keys, self.member_count * sizeof(double))
-    cdef Py_ssize_t position
-    for position in range(self.member_count):
-        self.key_J[self.members[position]] = key_Q[position]
-    return 0
+cdef void locate_ranked_jobs(RankedOrder self) noexcept:
+    """Set ``position_J`` for the jobs of the ranking, and list those that are new."""
+    cdef Py_ssize_t position, job
+    for position in range(self.ranking.count):
+        job = self.ranking.job_Q[position]
+        self.position_J[job] = position
+        if self.key_state_J[job] == UNLISTED:
+            append(self, job)
+
+
+cdef inline bint is_in_ranking(RankedOrder self, Py_ssize_t job) noexcept:
+    cdef Py_ssize_t position = self.position_J[job]
+    return position < self.ranking.count and self.ranking.job_Q[position] == job
 
 
 cdef bint is_still_sorted(RankedOrder self) noexcept:
-    """Return whether ``ranked`` has all members in the order of ``key_J``."""
+    """Return whether the sorted members are also in the order of the ranking."""
     cdef Py_ssize_t position, job
-    cdef Ranked item, previous = Ranked(-INFINITY, 0, -1)
+    cdef Ranked item, previous = Ranked(-INFINITY, INT32_MAX, -1)
     for position in range(self.ranked_count):
         job = self.ranked[position].job
         if self.is_member_J[job]:
-            item = Ranked(self.key_J[job], 0, job)
+            item = ranked_at(self.ranking, self.position_J[job])
             if precedes(&item, &previous):
                 return False
             previous = item
-    return self.listed_count == self.ranked_count
+    return True
 
 
-cdef int sort_members(RankedOrder self) except -1:
-    cdef Py_ssize_t moved_count = take_out_changed(self)
+cdef inline int sort_members(RankedOrder self) except -1:
+    return place_moved(self, take_out_changed(self))
+
+
+cdef int place_moved(RankedOrder self, Py_ssize_t moved_count) except -1:
+    """Put the jobs that were taken out back into ``ranked``, and rewind."""
     sort(self.moved, moved_count)
     merge(self.ranked, self.ranked_count, self.moved, moved_count)
     self.ranked_count += moved_count
@@ -236,20 +265,38 @@ cdef Py_ssize_t take_out_changed(RankedOrder self) noexcept:
     cdef uint8_t *key_state_J = self.key_state_J
     cdef Py_ssize_t position, job, kept_count = 0, moved_count = 0
     cdef double key
-    cdef bint has_function = self.keys is not None
     for position in range(self.listed_count):
         job = ranked[position].job
         if key_state_J[job] == KEY_STALE:
             if not self.is_member_J[job]:
                 key_state_J[job] = UNLISTED
                 continue
-            key = self.key_J[job] if has_function else read_key(self, job)
+            key = read_key(self, job)
             if key != ranked[position].key:
                 self.moved[moved_count] = Ranked(key, ranked[position].priority, job)
                 moved_count += 1
                 continue
         ranked[kept_count] = ranked[position]
         kept_count += 1
+    self.ranked_count = kept_count
+    return moved_count
+
+
+cdef Py_ssize_t take_out_reranked(RankedOrder self) noexcept:
+    """As ``take_out_changed``, with the keys and the jobs of the ranking."""
+    cdef Py_ssize_t kept_count = 0, moved_count = 0
+    cdef Ranked old, new
+    for old in self.ranked[: self.listed_count]:
+        if not is_in_ranking(self, old.job):
+            self.key_state_J[old.job] = UNLISTED
+            continue
+        new = ranked_at(self.ranking, self.position_J[old.job])
+        if new.key == old.key and new.priority == old.priority:
+            self.ranked[kept_count] = new
+            kept_count += 1
+        else:
+            self.moved[moved_count] = new
+            moved_count += 1
     self.ranked_count = kept_count
     return moved_count
 
@@ -262,18 +309,6 @@ cdef inline double read_key(RankedOrder self, Py_ssize_t job) noexcept:
     if not self.jobs.active_J[job] and self.jobs.queued_J[job] == unit_count(self.jobs, job):  # all of it waits
         self.key_state_J[job] = KEY_VALID
     return self.rank_of(job).key if self.is_resumed else self.jobs.mean_seconds(job, self.measure)
-
-
-cdef inline Py_ssize_t count_below(const int64_t *values, Py_ssize_t count, int64_t limit) noexcept:
-    """Return how many of the sorted values are less than ``limit``, by binary search."""
-    cdef Py_ssize_t middle, low = 0, high = count
-    while low < high:
-        middle = (low + high) // 2
-        if values[middle] < limit:
-            low = middle + 1
-        else:
-            high = middle
-    return low
 
 
 cdef void merge(Ranked *items, Py_ssize_t count, const Ranked *added, Py_ssize_t added_count) noexcept:

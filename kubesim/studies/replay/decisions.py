@@ -131,7 +131,7 @@ class JobDecision:
         self._player = player
         self.state = queue.state
         jobs_Q, feasible_Q = queue.dispatcher.choices()
-        self.jobs = QueuedJobs(queue.state, jobs_Q)
+        self.jobs = QueuedJobs(queue.state, read_only(jobs_Q))
         self.feasible = self._feasible = read_only(feasible_Q)
         # ``ending_count`` counts the running jobs that will end; some jobs run forever.
         self.can_wait = player.arrived_count < player.trace.job_count or queue.dispatcher.jobs.ending_count > 0

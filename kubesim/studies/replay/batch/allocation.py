@@ -28,6 +28,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.report.units import duration
 from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Bools, Ints
+from kubesim.studies.replay.amounts import read_only
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
 from kubesim.studies.replay.batch.timing import Rounds, Timing
@@ -160,7 +161,8 @@ class Allocations:
     def _ask(self, jobs_Q: Ints, now_ns: int) -> None:
         """Build the decision about these jobs, and call the allocator. In a stepped replay, only build the decision."""
         is_round = self._rounds is not None and self._rounds.advance(now_ns)
-        self.decision = decision = AllocationDecision(self._player, self._strategy, QueuedJobs(self._state, jobs_Q), now_ns, is_round)
+        jobs = QueuedJobs(self._state, read_only(jobs_Q))
+        self.decision = decision = AllocationDecision(self._player, self._strategy, jobs, now_ns, is_round)
         if self.dispatcher.pauses:  # a stepped replay
             return
         try:

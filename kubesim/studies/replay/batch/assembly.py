@@ -212,9 +212,7 @@ def _suspending_strategy(
 def _in_order_strategy(player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest, order: Order) -> InOrderStrategy:
     """Return the strategy that starts jobs in order, with reservations if the queue backfills."""
     reservations = None if nodes.timeline is None else Reservations(fit, nodes.timeline, queue.backfill == CONSERVATIVE)
-    # A strict queue stops at the first job that does not fit, so it need not know which others are like it.
-    shape_J = np.zeros(player.trace.job_count, np.int64) if is_strict(queue) else nodes.shape_J
-    return InOrderStrategy(fit, order, shape_J, queue.blocking, reservations, _may_preempt(player, nodes.has_other_pods))
+    return InOrderStrategy(fit, order, lambda: nodes.shape_J, queue.blocking, reservations, _may_preempt(player, nodes.has_other_pods))
 
 
 def _has_other_filters(player: Player, config: ClusterConfig) -> bool:

@@ -57,6 +57,7 @@ class JobColumns:
         self.read: set[str] = set()
         self.priority_J = np.array([each.spec.get("priority") or 0 for each in trace.templates], np.int64)[trace.template_J]
         self._extra_columns: dict[str, NDArray[Any]] = {}
+        self._requests: dict[str, NDArray[Any]] = {}
 
     @cached_property
     def owner_J(self) -> Ints:
@@ -80,6 +81,11 @@ class JobColumns:
 
     def request_J(self, resource: str) -> NDArray[Any]:
         """Return each job's total request of a resource. Raises KeyError for an unknown name, unless it is an extended resource."""
+        if resource not in self._requests:
+            self._requests[resource] = self._sum_requests(resource)
+        return self._requests[resource]
+
+    def _sum_requests(self, resource: str) -> NDArray[Any]:
         if resource in self.trace.resources:
             return self.total_JR[:, self.trace.resources.index(resource)]
         if resource in ("gpu", PODS):

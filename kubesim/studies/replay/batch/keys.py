@@ -7,13 +7,15 @@ first) and "las" (least attained service) by itself. The built-in orders sort by
 An array with the suffix ``_Q`` has an entry for each job that is queued now, and one with ``_J`` for each job of the trace.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.batch.jobs import ELAPSED, REMAINING
+from kubesim._core.batch.ranking import Ranking
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
@@ -43,21 +45,17 @@ class SortKeys:
         elif queue.rank == "sjf":
             self.rank_J = _sort_positions([-columns.priority_J, columns.seconds_J["duration"]])
 
-    @property
-    def source(self) -> Ints | int | Callable[[Ints, int], Floats]:
-        """Where a ``RankedOrder`` gets the keys from."""
+    def source(self) -> Ints | int | Ranking:
+        """Return where a ``RankedOrder`` gets the keys from."""
         if self.rank_J is not None:
             return self.rank_J
-        return MEASURES[self._rank] if isinstance(self._rank, str) else self._call_rank
+        if not callable(self._rank):
+            return MEASURES[str(self._rank)]
+        return Ranking(self._columns.trace.job_count, self._rank, partial(QueuedJobs, self._state), self._as_floats, self._failure)
 
-    def _call_rank(self, jobs_Q: Ints, now_ns: int) -> Floats:
-        """Return a float for each job. Raises PluginError if the rank function fails."""
-        assert callable(self._rank)
-        try:
-            return self._as_floats(self._rank(QueuedJobs(self._state, jobs_Q), now_ns / SECOND), jobs_Q)
-        except Exception as error:
-            name = getattr(self._rank, "__name__", "function")
-            raise PluginError(f"the queue's rank {name} fails at {now_ns / SECOND:g} s: {error!r}") from error
+    def _failure(self, error: Exception, now_ns: int) -> PluginError:
+        name = getattr(self._rank, "__name__", "function")
+        return PluginError(f"the queue's rank {name} fails at {now_ns / SECOND:g} s: {error!r}")
 
     def _as_floats(self, keys: object, jobs_Q: Ints) -> Floats:
         """Convert the result of a rank function, an array or a tuple of arrays, to one float per job that sorts in the same order."""
@@ -65,7 +63,7 @@ class SortKeys:
             return _sort_positions([self._validated_array(each, jobs_Q) for each in keys]).astype(float)
         key_Q = self._validated_array(keys, jobs_Q)
         # Keys that are not floats are replaced by their positions, since strings and large integers do not convert exactly.
-        return np.ascontiguousarray(key_Q if key_Q.dtype.kind == "f" else _sort_positions([key_Q]), float)
+        return np.array(key_Q if key_Q.dtype.kind == "f" else _sort_positions([key_Q]), float)
 
     def _validated_array(self, keys: object, jobs_Q: Ints) -> NDArray[Any]:
         key_Q = np.asarray(keys)

@@ -4,13 +4,14 @@ A job's *size* is the vector by which the order's ``JobFilter`` rules it out, an
 of an array's name gives its dimensions: J jobs, P Pods, R resources, M sets of allowed nodes, X the columns of a size.
 """
 
-from functools import cache
+from functools import cache, partial
 
 import numpy as np
 
 from kubesim._core.batch.indexed_order import IndexedOrder
 from kubesim._core.batch.job_filter import JobFilter
 from kubesim._core.batch.jobs import Jobs
+from kubesim._core.batch.lazy_order import LazyOrder
 from kubesim._core.batch.order import Order, RankedOrder
 from kubesim._core.batch.quota import Quota
 from kubesim._core.batch.summaries import GPU_MILLI, POD_COUNT, REQUESTS, RUN_TIME_NS
@@ -48,7 +49,7 @@ def gate_order(columns: JobColumns, quota: Quota) -> Order:
 
 
 def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, nodes: QueueNodes, quota: Quota | None) -> Order:
-    """Return the order of the waiting jobs: an index if the order is fixed and jobs can be skipped, or else a list that is sorted."""
+    """Return the order of the waiting jobs: a list that is sorted, unless the queue can skip most jobs."""
     trace = player.trace
     skips_by_size = queue.suspend or not is_strict(queue)
     size_JX = _job_sizes(trace, queue, nodes) if skips_by_size else _no_sizes(trace)
@@ -56,17 +57,24 @@ def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, n
     job_filter = JobFilter(size_JX, None if queue.suspend else quota, nodes.node_resources, nodes.timeline, counts_pods)
     lists_all_for_autoscaler = player.autoscaler is not None and not is_strict(queue)
     visits_all_jobs = queue.suspend or queue.backfill == CONSERVATIVE or lists_all_for_autoscaler
-    if keys.rank_J is None or visits_all_jobs:
-        return RankedOrder(job_filter, jobs, keys.source)
+    build_index = partial(_index, job_filter, trace, nodes, size_JX, by_owner=quota is not None)
+    if keys.rank_J is not None and not visits_all_jobs:
+        return build_index(keys.rank_J)
+    sorted_order = RankedOrder(job_filter, jobs, keys.source())
+    if not callable(queue.rank) or visits_all_jobs:
+        return sorted_order
+    return LazyOrder(sorted_order, partial(build_index, np.arange(trace.job_count)) if skips_by_size else None)
 
-    # Group the jobs by partition, then by owner and then by size, so that the index can skip whole groups that cannot start.
-    code_J = nodes.partition_M[nodes.capacity.mask_J] if skips_by_size else np.zeros(trace.job_count, np.int64)
-    if quota is not None:
-        code_J = (code_J << len(trace.owners).bit_length()) | trace.owner_J
-    if skips_by_size:
-        # The run time is left out. Among jobs with similar requests, its minimum alone shows whether one is short enough.
-        code_J = _append_z_order(code_J, size_JX[:, RUN_TIME_NS + 1 :])
-    return IndexedOrder(job_filter, keys.rank_J, code_J)
+
+def _index(job_filter: JobFilter, trace: Trace, nodes: QueueNodes, size_JX: Ints, rank_J: Ints, *, by_owner: bool) -> IndexedOrder:
+    """Return an index that groups the jobs by partition, then by owner and then by size. It skips whole groups that cannot start."""
+    has_sizes = size_JX.shape[1] > 0
+    group_J = nodes.partition_M[nodes.capacity.mask_J] if has_sizes else np.zeros(trace.job_count, np.int64)
+    if by_owner:
+        group_J = (group_J << len(trace.owners).bit_length()) | trace.owner_J
+    # The run time is left out. Among jobs with similar requests, its minimum alone shows whether one is short enough.
+    key_J, key_bits = _z_order(size_JX[:, RUN_TIME_NS + 1 :], bits_max=CODE_BITS - int(group_J.max()).bit_length())
+    return IndexedOrder(job_filter, rank_J, (group_J << key_bits) | key_J, group_shift=key_bits)
 
 
 def _no_sizes(trace: Trace) -> Ints:
@@ -87,23 +95,22 @@ def _job_sizes(trace: Trace, queue: BatchQueue, nodes: QueueNodes) -> Ints:
     return size_JX
 
 
-def _append_z_order(code_J: Ints, size_JX: Ints) -> Ints:
-    """Append to each job's code its Z-order (Morton) key, under which jobs that are similar in all columns of their size sort together.
+def _z_order(size_JX: Ints, bits_max: int) -> tuple[Ints, int]:
+    """Return each job's Z-order (Morton) key, and its number of bits. Jobs that are similar in all columns of their size sort together.
 
     Each value is replaced by its quantile within its column, as a small integer. The key interleaves the bits of these integers, with the
     most significant first.
     """
     varied = [column_J for column_J in size_JX.T if np.count_nonzero(column_J != column_J[0])]
+    key_J = np.zeros(len(size_JX), np.int64)
     if not varied:
-        return code_J
-    free_bits = CODE_BITS - int(code_J.max()).bit_length()
-    bits = min(free_bits // len(varied), QUANTILE_BITS_MAX)
+        return key_J, 0
+    bits = min(bits_max // len(varied), QUANTILE_BITS_MAX)
     spread = _spread_bits(bits, stride=len(varied))
-    key_J = np.zeros(len(code_J), np.int64)
     for column_J in varied:
         quantile_J = (np.sort(column_J).searchsorted(column_J) << bits) // len(column_J)
         key_J = (key_J << 1) | spread[quantile_J]
-    return (code_J << bits * len(varied)) | key_J
+    return key_J, bits * len(varied)
 
 
 @cache

@@ -16,14 +16,12 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from kubesim._core.batch.jobs import ELAPSED, ENDED, REMAINING, RUN_TIME, STARTED, Jobs
-from kubesim._core.batch.usage import OwnerUsage, by_job
-from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
-from kubesim.api.resources import PODS
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Bools, Floats, Ints
-from kubesim.studies.replay.amounts import read_only
+from kubesim.studies.replay.amounts import NodeAmounts, read_only
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.nodes import QueueNodes
+from kubesim.studies.replay.batch.owners import ElasticOwnerSums, OwnerSums
 from kubesim.studies.replay.player import Player
 
 # The *holdings*: all values that the start of a job changes. A rank function that has read one is called again after a start.
@@ -50,7 +48,7 @@ class QueuedJobs:
         self._columns = state._columns  # what is fixed about each job of the trace
         self._states = state._jobs  # what changes, such as how long each has run
         self.state = state
-        self.index = read_only(index.view())  # compiled code indexes with it
+        self.index = index  # the caller has made it read-only, since compiled code indexes with it
 
     def __len__(self) -> int:
         return len(self.index)
@@ -155,11 +153,12 @@ class QueuedJobs:
 
     def owner_usage(self, resource: str) -> Floats:
         """Return, for each job, the sum of ``usage`` over all jobs of its owner, whether they wait, run or have ended."""
-        return np.asarray(self.state._usage_O(resource)[self._columns.trace.owner_J[self.index]])
+        return self.state._owners.usage_of_jobs(resource, self.index)
 
     def owner_allocated(self, resource: str) -> Floats:
         """Return, for each job, what the running Pods of its owner request now."""
-        return by_job(self.state._allocated_O(resource), self._columns.owner_J, np.ascontiguousarray(self.index, np.int64))
+        self.state._holdings_read.add(ALLOCATED)
+        return self.state._owners.holdings_of_jobs(resource, self.index)
 
 
 class QueueState:
@@ -182,12 +181,14 @@ class QueueState:
         self._columns = columns
         self._jobs = jobs
         self._nodes = nodes
-        self._usages: dict[str, OwnerUsage] = {}
+        is_elastic = player.trace.inelastic is not None  # the original trace is kept only if an allocator may resize the jobs
+        self._owners = (ElasticOwnerSums if is_elastic else OwnerSums)(player, columns, jobs, nodes.node_resources)
+        self._allocatable: dict[str, tuple[NodeAmounts, Bools, Floats]] = {}  # each array with the two objects that it is computed from
         self._holdings_read: set[str] = set()  # the dispatcher empties it before each call of a rank function
 
     def __repr__(self) -> str:
         # Printing the state does not count as reading it, so that it changes no result.
-        counts = f"{len(self._jobs.waiting()):,} jobs wait, {len(self._running_jobs()):,} run, {len(self.ended):,} ended"
+        counts = f"{len(self._jobs.waiting()):,} jobs wait, {len(self._jobs.bound()):,} run, {len(self.ended):,} ended"
         return f"<QueueState at {self.time:g} s: {counts}>"
 
     @property
@@ -205,23 +206,21 @@ class QueueState:
     def running(self) -> QueuedJobs:
         """The jobs with a Pod on a node, in order of arrival."""
         self._holdings_read.add(RUNNING)
-        return QueuedJobs(self, self._running_jobs())
-
-    def _running_jobs(self) -> Ints:
-        return np.unique(self._trace.job_P[self._nodes.node_resources.placed_pods()])
+        return QueuedJobs(self, self._jobs.bound())
 
     @property
     def ended(self) -> QueuedJobs:
         """The jobs that have ended, the latest last."""
-        return QueuedJobs(self, self._jobs.ended())
+        return QueuedJobs(self, read_only(self._jobs.ended()))
 
     def usage(self, resource: str) -> dict[str, float]:
         """Return each owner's requests times the seconds that they have run so far, including costs and lost work."""
-        return dict(zip(self._trace.owners, self._usage_O(resource).tolist()))
+        return dict(zip(self._trace.owners, self._owners.usage_O(resource).tolist()))
 
     def allocated(self, resource: str) -> dict[str, float]:
         """Return what the running Pods of each owner request now."""
-        return dict(zip(self._trace.owners, self._allocated_O(resource).tolist()))
+        self._holdings_read.add(ALLOCATED)
+        return dict(zip(self._trace.owners, self._owners.holdings_O(resource).tolist()))
 
     @property
     def node_names(self) -> list[str | None]:
@@ -230,57 +229,21 @@ class QueueState:
 
     def allocatable(self, resource: str) -> Floats:
         """Return each node's amount of a resource; 0 for a node that takes no job, such as one that is cordoned or known to be down."""
-        return self._node_amounts(resource)[0]
+        return self._allocatable_N(resource, self._player.amounts.of_nodes(resource)).copy()
 
     def free(self, resource: str) -> Floats:
         """Return what each node has left of ``allocatable``."""
         self._holdings_read.add(FREE)
-        allocatable_N, used_N = self._node_amounts(resource)
-        return np.maximum(allocatable_N - used_N, 0)
+        amounts = self._player.amounts.of_nodes(resource)
+        return np.maximum(self._allocatable_N(resource, amounts) - amounts.used_N / amounts.unit, 0)
 
-    def _node_amounts(self, resource: str) -> tuple[Floats, Floats]:
-        """Return each node's allocatable and used amount of a resource."""
-        size_N, used_N, unit = self._player.amounts.of_nodes(resource)
-        return size_N * self._nodes.capacity.is_open_N(len(size_N)) / unit, used_N / unit
-
-    def _usage_O(self, resource: str) -> Floats:
-        """Return the sum of request times run time for each owner."""
-        trace = self._trace
-        # With an allocator, the same Pod index serves one job after another. ``OwnerUsage`` needs a fixed owner, so sum by job instead.
-        if trace.inelastic is not None:  # the original trace, which is kept only if an allocator may resize the jobs
-            arrived = np.arange(self._player.arrived_count)
-            return np.bincount(trace.owner_J[arrived], QueuedJobs(self, arrived).usage(resource), len(trace.owners)).astype(float)
-        return self._usage_of(resource).used() / (WHOLE if resource == "gpu" else 1)
-
-    def _allocated_O(self, resource: str) -> Floats:
-        """Return what the running Pods of each owner request."""
-        self._holdings_read.add(ALLOCATED)
-        trace = self._trace
-        if trace.inelastic is None:  # there is no allocator; see ``_usage_O``
-            held_O = self._usage_of(resource).held()
-        else:
-            pods = np.array(self._nodes.node_resources.placed_pods(), np.int64)
-            held_O = np.bincount(trace.owner_J[trace.job_P[pods]], self._request_P(resource)[pods], len(trace.owners)).astype(float)
-        return held_O / WHOLE if resource == "gpu" else held_O
-
-    def _usage_of(self, resource: str) -> OwnerUsage:
-        """Return the compiled counter of each owner's use of a resource. It is created on first use."""
-        if resource not in self._usages:
-            trace = self._trace
-            owner_P = np.ascontiguousarray(trace.owner_J[trace.job_P], np.int64)
-            self._usages[resource] = OwnerUsage(self._nodes.node_resources, owner_P, self._request_P(resource), len(trace.owners))
-            self._player.on_bind.append(self._usages[resource].on_bind)
-        return self._usages[resource]
-
-    def _request_P(self, resource: str) -> Ints:
-        """Return each Pod's request, which for "gpu" is in thousandths."""
-        trace = self._trace
-        if resource == "gpu":
-            return np.maximum(self._request_P(GPU) * WHOLE, self._request_P(SHARE_RESOURCE))
-        if resource in trace.resources:
-            return np.ascontiguousarray(trace.requests_PR[:, trace.resources.index(resource)], np.int64)
-        self._columns.request_J(resource)  # raises KeyError for an unknown name
-        return np.full(trace.pod_count, resource == PODS, np.int64)  # 1 of "pods", and 0 of a resource that the trace lacks
+    def _allocatable_N(self, resource: str, amounts: NodeAmounts) -> Floats:
+        """Return the cached array behind ``allocatable``. A change of the nodes replaces ``amounts`` or the mask of the open nodes."""
+        is_open_N = self._nodes.capacity.is_open_N(len(amounts.allocatable_N))
+        cached = self._allocatable.get(resource)
+        if cached is None or cached[0] is not amounts or cached[1] is not is_open_N:
+            cached = self._allocatable[resource] = (amounts, is_open_N, amounts.allocatable_N * is_open_N / amounts.unit)
+        return cached[2]
 
 
 Rank = Callable[[QueuedJobs, float], ArrayLike]  # takes the jobs and the current time in seconds, and returns their sort keys

@@ -1,0 +1,65 @@
+# Declarations for indexed_order.pyx, a tree of all jobs of a batch queue that finds the first one that may start.
+# Array suffixes: J jobs, T subtrees, X columns of a profile.
+cimport cython
+from libc.stdint cimport int32_t, int64_t, uint8_t
+
+from kubesim._core.batch.job_filter cimport SEVERAL
+from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.partitions cimport Partitions
+
+cdef enum:
+    ROOT = 0
+    NO_RANK = 0x7FFFFFFF  # greater than every real rank
+
+
+cdef struct Subtree:
+    int32_t rank               # the lowest rank of its visible members, or NO_RANK
+    int32_t parent             # -1 for the root
+    int32_t right              # its right child, or 0 in a leaf. The left child is the next subtree
+    int32_t start, end         # its range of ``slots``
+    int32_t owner, partition   # the one that all its jobs share, or SEVERAL
+    int64_t too_large_at       # ``partitions.version`` when a search last found all its visible members too large, or 0
+
+
+cdef struct Slot:  # a job's place in the tree
+    int32_t job
+    int32_t leaf
+    int32_t rank  # NO_RANK unless the job is visible
+
+
+@cython.final
+cdef class IndexedOrder(Order):
+    cdef Partitions partitions  # None if the filter has no sizes
+    cdef const int64_t[::1] rank_J
+    cdef Subtree *subtrees      # in pre-order
+    cdef Py_ssize_t subtree_count
+    cdef int64_t *minimum_TX    # the minimum profile of each subtree's members, and one more row as scratch space
+    cdef Slot *slots            # sorted by code
+    cdef int32_t *slot_J
+    cdef int32_t *job_by_rank
+    cdef Py_ssize_t member_count
+    cdef uint8_t *is_taken_J
+    cdef int32_t *taken         # the jobs that ``take`` has returned since the last ``rewind``
+    cdef Py_ssize_t taken_count
+    # The job that was taken last, if it is not hidden yet, or -1. The next search hides it, which saves the work if ``rewind`` comes first.
+    cdef Py_ssize_t unhidden
+    cdef int32_t best_rank      # the lowest rank of a passing job that the current search has found
+    cdef int group_shift
+
+    cdef bint search(self, Py_ssize_t index) except -1
+    cdef Py_ssize_t list_passing(self, int32_t *jobs, Py_ssize_t count_max) except -2
+    cdef void mark_taken(self, Py_ssize_t job) noexcept
+    cdef void hide_taken(self) noexcept
+
+
+cdef inline int judge_subtree(IndexedOrder order, Py_ssize_t index) except -1:
+    """Return what the filter says of a subtree's minimum profile."""
+    cdef const Subtree *subtree = &order.subtrees[index]
+    return order.job_filter.judge(order.minimum_TX + index * order.job_filter.width, subtree.owner, subtree.partition)
+
+
+cdef inline bint is_still_too_large(IndexedOrder order, const Subtree *subtree) noexcept:
+    """Return whether a search has found all visible members of a subtree too large, and their nodes have gained nothing since."""
+    if not order.job_filter.checks_resources or subtree.partition == SEVERAL:
+        return False
+    return subtree.too_large_at >= order.partitions.items[subtree.partition].gained_at

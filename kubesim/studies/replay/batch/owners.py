@@ -1,0 +1,157 @@
+"""Sum the requests of the jobs of each owner (a user or team) in a batch queue, for fair share.
+
+An owner's *holdings* are the requests of its Pods that have a node. Its *usage* is its requests times the seconds that they have run.
+Resources are named as in ``QueuedJobs.request``. Nothing is summed until it is first read, and later reads add only what has changed.
+
+The suffix of an array's name gives its dimensions: J jobs, P Pods, O owners, R resources, Q the jobs that a caller asks about.
+"""
+
+from functools import cached_property
+
+import numpy as np
+
+from kubesim._core.batch.holdings import Holdings
+from kubesim._core.batch.jobs import ENDED, RUN_TIME, Jobs
+from kubesim._core.batch.node_resources import NodeResources
+from kubesim._core.batch.usage import OwnerUsage
+from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
+from kubesim.api.resources import PODS
+from kubesim.scheduler.state import Floats, Ints
+from kubesim.studies.replay.amounts import check_resource
+from kubesim.studies.replay.batch.jobs import JobColumns
+from kubesim.studies.replay.player import Player
+from kubesim.workload.traces.trace import Trace
+
+ALL_GPUS = "gpu"  # whole GPUs and fractions together
+
+
+class OwnerSums:
+    """The holdings and the usage of each owner.
+
+    Attributes:
+        column_of: The column of each resource in ``holdings``.
+    """
+
+    def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, node_resources: NodeResources) -> None:
+        self._player = player
+        self._trace = player.trace
+        self._columns = columns
+        self._jobs = jobs
+        self._node_resources = node_resources
+        self._usages: dict[str, OwnerUsage] = {}
+        names = dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS))
+        self.column_of = {name: column for column, name in enumerate(names)}
+
+    @cached_property
+    def holdings(self) -> Holdings:
+        """The compiled sums of all resources, which the queue keeps up to date from the first read on."""
+        request_PR = np.empty((self._trace.pod_count, len(self.column_of)))
+        for name, column in self.column_of.items():
+            request_PR[:, column] = _requests(self._trace, name)
+        holdings = self._jobs.holdings = Holdings(self._columns.owner_J, self._owner_P, request_PR, len(self._trace.owners))
+        for pod in self._node_resources.placed_pods():
+            holdings.add(pod, 1)
+        return holdings
+
+    def holdings_O(self, resource: str) -> Floats:
+        """Return what each owner holds. Raises KeyError for an unknown resource, as do the other methods."""
+        if resource not in self.column_of:
+            return self._zeros(resource, len(self._trace.owners))
+        return self.holdings.of_owners(self.column_of[resource], unit_of(resource))
+
+    def holdings_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
+        """Return what the owner of each job holds."""
+        if resource not in self.column_of:
+            return self._zeros(resource, len(jobs_Q))
+        return self.holdings.of_jobs(np.ascontiguousarray(jobs_Q, np.int64), self.column_of[resource], unit_of(resource))
+
+    def usage_O(self, resource: str) -> Floats:
+        """Return what each owner has used."""
+        return self._usage(resource).of_owners()
+
+    def usage_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
+        """Return what the owner of each job has used."""
+        return self._usage(resource).of_jobs(np.ascontiguousarray(jobs_Q, np.int64))
+
+    @cached_property
+    def _owner_P(self) -> Ints:
+        return np.asarray(self._columns.owner_J[self._trace.job_P])
+
+    def _zeros(self, resource: str, count: int) -> Floats:
+        """Return the amounts of an extended resource that no job requests."""
+        check_resource(resource, self._trace)
+        return np.zeros(count)
+
+    def _usage(self, resource: str) -> OwnerUsage:
+        if resource not in self._usages:
+            amount_P = np.ascontiguousarray(_requests(self._trace, resource), np.int64)
+            owner_count = len(self._trace.owners)
+            usage = OwnerUsage(self._node_resources, self._columns.owner_J, self._owner_P, amount_P, owner_count, unit_of(resource))
+            self._player.on_bind.append(usage.on_bind)
+            self._usages[resource] = usage
+        return self._usages[resource]
+
+
+class ElasticOwnerSums:
+    """Like ``OwnerSums``, for an allocator. There the same Pod index serves one job after another, so a Pod has no fixed owner."""
+
+    def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, node_resources: NodeResources) -> None:
+        self._player = player
+        self._trace = player.trace
+        self._columns = columns
+        self._jobs = jobs
+        self._node_resources = node_resources
+        self._ended_usages: dict[str, tuple[int, Floats]] = {}  # the number of ended jobs that are summed, and each owner's sum
+        self._unfinished_jobs: Ints = np.zeros(0, np.int64)  # as of the last read
+        self._arrived_count = 0  # the same
+
+    def holdings_O(self, resource: str) -> Floats:
+        """Return what each owner holds."""
+        pods = np.array(self._node_resources.placed_pods(), np.int64)
+        return self._sum_by_owner(self._trace.job_P[pods], _requests(self._trace, resource, pods)) / unit_of(resource)
+
+    def holdings_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
+        """Return what the owner of each job holds."""
+        return self.holdings_O(resource)[self._columns.owner_J[jobs_Q]]
+
+    def usage_O(self, resource: str) -> Floats:
+        """Return what each owner has used. The usage of a job that has ended is final, and is added only once."""
+        ended_jobs = self._jobs.ended()
+        summed_count, ended_O = self._ended_usages.get(resource) or (0, np.zeros(len(self._trace.owners)))
+        newly_ended = ended_jobs[summed_count:]
+        np.add.at(ended_O, self._columns.owner_J[newly_ended], self._job_usages(resource, newly_ended))
+        self._ended_usages[resource] = (len(ended_jobs), ended_O)
+        unfinished_jobs = self._list_unfinished_jobs()
+        return ended_O + self._sum_by_owner(unfinished_jobs, self._job_usages(resource, unfinished_jobs))
+
+    def usage_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
+        """Return what the owner of each job has used."""
+        return self.usage_O(resource)[self._columns.owner_J[jobs_Q]]
+
+    def _list_unfinished_jobs(self) -> Ints:
+        """Return the jobs that have arrived and not ended."""
+        jobs = np.concatenate([self._unfinished_jobs, np.arange(self._arrived_count, self._player.arrived_count)])
+        self._arrived_count = self._player.arrived_count
+        self._unfinished_jobs = jobs[np.isnan(self._jobs.seconds(jobs, ENDED))]
+        return self._unfinished_jobs
+
+    def _job_usages(self, resource: str, jobs_Q: Ints) -> Floats:
+        return np.asarray(self._columns.request_J(resource)[jobs_Q] * self._jobs.seconds(jobs_Q, RUN_TIME))
+
+    def _sum_by_owner(self, jobs_Q: Ints, amount_Q: Ints | Floats) -> Floats:
+        return np.bincount(self._columns.owner_J[jobs_Q], amount_Q, len(self._trace.owners)).astype(float)
+
+
+def unit_of(resource: str) -> int:
+    """Return how much of a resource in the sums counts as 1 for a user."""
+    return WHOLE if resource == ALL_GPUS else 1
+
+
+def _requests(trace: Trace, resource: str, pods: Ints | slice = slice(None)) -> Ints:
+    """Return the requests of some Pods, which for "gpu" are in thousandths. Raises KeyError for an unknown name."""
+    if resource == ALL_GPUS:
+        return np.maximum(_requests(trace, GPU, pods) * WHOLE, _requests(trace, SHARE_RESOURCE, pods))
+    if resource in trace.resources:
+        return trace.requests_PR[pods, trace.resources.index(resource)]
+    check_resource(resource, trace)
+    return np.full(len(trace.job_P[pods]), resource == PODS, np.int64)  # 1 of "pods", and 0 of a resource that the trace lacks
