@@ -192,6 +192,56 @@ def test_the_nodes_cores_and_gpus_of_a_pbs_job(requests, totals, tmp_path):
     assert "arrival: qtime, seconds\n" in str(trace.reading)
 
 
+def grid_engine_asking(category):
+    """Return the line of a job of one hour, with its options."""
+    fields = grid_engine(T, T, T + 3600, 1).split(":")
+    return ":".join([*fields[:39], category, "0.000000", "NONE", "0.000000", "0", "0"]) + "\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "limit"),
+    [
+        (pbs_end(1, "ncpus=1 walltime=26:00:00"), 93_600),
+        (pbs_end(1, "ncpus=1 walltime=90:00"), 5400),
+        (pbs_end(1, "ncpus=1 walltime=7200"), 7200),
+        (pbs_end(1, "ncpus=1 walltime=00:59:00"), 3600),  # the job has overrun, and still ends as recorded
+        (pbs_end(1, "ncpus=1"), None),
+        (grid_engine_asking("-U staff -l h_rt=7200,h_vmem=4G -pe smp 1"), 7200),
+        (grid_engine_asking("-l h_vmem=4G,h_rt=02:30:00"), 9000),
+        (grid_engine_asking("-l s_rt=7200,h_rt=INFINITY"), None),
+        (grid_engine_asking("NONE"), None),
+    ],
+)
+def test_the_requested_time_is_the_time_limit(text, limit, tmp_path):
+    (tmp_path / "jobs").write_text(text)
+    trace, _ = read(tmp_path / "jobs")
+    assert trace.time_limit_ns_J.tolist() == [-1 if limit is None else limit * SECOND]
+    assert trace.duration_ns_J.tolist() == [3600 * SECOND]
+
+
+@pytest.mark.parametrize(
+    ("text", "columns", "owner"),
+    [
+        (pbs_end(1, "ncpus=1") + pbs_end(2, "ncpus=1 vmem=4gb"), {"memory": "Resource_List.vmem", "owner": "user"}, "ann"),
+        (grid_engine_asking("NONE") + grid_engine_asking("-l h_vmem=4G"), {"memory": "h_vmem", "owner": "group"}, "staff"),
+    ],
+    ids=["PBS", "Grid Engine"],
+)
+def test_any_key_of_a_log_can_be_mapped_even_if_the_first_job_lacks_it(text, columns, owner, tmp_path):
+    (tmp_path / "jobs").write_text(text)
+    trace, _ = read(tmp_path / "jobs", columns=columns)
+    assert trace.requests_PR[:, 1].tolist() == [0, 4 * 2**30]
+    assert trace.owners == [owner]
+    with pytest.raises(ValueError, match="pmem"):
+        read(tmp_path / "jobs", columns={"memory": "pmem"})
+
+
+@pytest.mark.parametrize("name", ["Resource_List.walltime", "time_limit"])
+def test_the_requested_time_can_be_ignored(name, tmp_path):
+    (tmp_path / "jobs").write_text(pbs_end(1, "ncpus=1 walltime=02:00:00"))
+    assert read(tmp_path / "jobs", columns={"ignore": name})[0].time_limit_ns_J.tolist() == [-1]
+
+
 PARALLEL_JOB = grid_engine(T, T, T + 3600, 4)
 
 

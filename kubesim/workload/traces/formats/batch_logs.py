@@ -1,29 +1,38 @@
 """Turn the accounting logs of PBS (also Torque and Cobalt), Grid Engine and LSF into rows of the generic table that ``plain`` reads.
 
 Each of these systems writes a line when a job ends, and its log has no header. A damaged line gives empty cells, and so causes an error.
+The table has kubesim's own headers, and one more for each *key* of the log that the user maps to a field, such as ``Resource_List.vmem``.
 """
 
 import re
 from collections.abc import Callable, Iterator, Mapping
+from itertools import pairwise
 from typing import NamedTuple
 
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.tables import Content, Frame, Layout, chunked, headers_for, text_lines
+from kubesim.workload.traces.tables import Content, Frame, Layout, chunked, header_key, headers_for, text_lines
 
-Record = Mapping[str, str]  # the cells of a line, by header
+Record = Mapping[str, str]  # the cells of a line, by header or key
 PART = "part"  # the header of a cell that is not empty if other lines have this line's work
 
 # PBS: "05/01/2024 10:00:00;E;12.server;user=ann qtime=1714557000 ...". E is the end of a job. The pairs may come in any order.
 _PBS_END = re.compile(r".{19};E;([^;]*);?(.*)")
 _PBS_KEYS = {"arrival": "qtime", "start": "start", "end": "end", "owner": "user"}
 _PBS_MEMORY = re.compile(r"(?i)(?<=\d[kmgt])b")  # PBS writes 4gb for 4 GiB
-# In these two patterns, white space is ignored unless it has a backslash.
-# Grid Engine: values between colons. The fourth is the owner, the ninth to eleventh are times, and the 35th is the slots. The 42nd names
-# a task of a parallel job, as in 1.node7.
-_GRID_ENGINE_JOB = re.compile(r"""(?x) (?=[^\#\s])
-    (?: (?:[^:]*:){3} (?P<owner>[^:]*): (?:[^:]*:){4} (?P<arrival>\d+): (?P<start>\d+): (?P<end>\d+):
-    (?:[^:]*:){23} (?P<cpu>\d+): (?: (?:[^:]*:){6} (?P<part>\d+\.[A-Za-z]) )? )?""")
+# Grid Engine: values between colons, which accounting(5) names. Some versions add more.
+_GRID_ENGINE_FIELDS = (
+    "qname", "hostname", "group", "owner", "job_name", "job_number", "account", "priority", "submission_time", "start_time", "end_time",
+    "failed", "exit_status", "ru_wallclock", "ru_utime", "ru_stime", "ru_maxrss", "ru_ixrss", "ru_ismrss", "ru_idrss", "ru_isrss",
+    "ru_minflt", "ru_majflt", "ru_nswap", "ru_inblock", "ru_oublock", "ru_msgsnd", "ru_msgrcv", "ru_nsignals", "ru_nvcsw", "ru_nivcsw",
+    "project", "department", "granted_pe", "slots", "task_number", "cpu", "mem", "io", "category", "iow", "pe_taskid", "maxvmem", "arid",
+    "ar_submission_time",
+)  # fmt: skip
+_GRID_ENGINE_KEYS = {"owner": "owner", "arrival": "submission_time", "start": "start_time", "end": "end_time", "cpu": "slots"}
+_GRID_ENGINE_TASK = re.compile(r"\d+\.[A-Za-z]")  # the pe_taskid of a parallel job's task, as in 1.node7
+_GRID_ENGINE_CLOCK = re.compile(r"(?<=_rt=)(\d+):(\d\d):(\d\d)\b")  # a limit whose colons would shift the later fields
+_GRID_ENGINE_SIZE = re.compile(r"([\d.]+)([KMGTkmgt])")
 # LSF: the event, version, time, job, user id, options, processors, submit time, two planned times, start, and user.
+# White space in this pattern is ignored unless it has a backslash.
 _LSF_JOB = re.compile(r"""(?x) "JOB_FINISH"
     (?: \ \S+\ (?P<end>\d+) (?:\ \S+){3}\ (?P<cpu>\d+)\ (?P<arrival>\d+) (?:\ \S+){2}\ (?P<start>\d+)\ "(?P<owner>[^"]*)" )?""")
 
@@ -34,20 +43,38 @@ class BatchLog(NamedTuple):
     signature: str  # a pattern for the start of a line, by which the log is recognised
     parse: Callable[[str], Record | None]  # None for a line about another event
     origins: Mapping[str, str]  # each header of the table, and what the system's documentation calls its values
+    requests: str  # which of a job's requests are read, for a warning
     parts: str = ""  # what the lines with a ``PART`` are
 
     def frames(self, content: Content, context: ReadContext, layout: Layout) -> Iterator[Frame]:
         """Yield the jobs in pieces."""
-        header = [*self.origins, PART]
+        mapping = context.mapping
+        titles = [title for title, _ in mapping.columns if not title.isdecimal()]
+        header = [*self.origins, PART, *self._keys_named([*titles, *mapping.ignored], content)]
         records = enumerate(map(self.parse, text_lines(content.blocks())), 1)
         # A dash is an empty cell too, but a row of them is not passed over as blank.
         rows = ((line, [record.get(title) or "-" for title in header]) for line, record in records if record)
-        layout = layout._replace(columns={**layout.columns, **headers_for(PART)})
+        columns = {**layout.columns, **headers_for(PART), **headers_for("time_limit", unit="s")}
+        # The user has not written our headers, so one that gives way to a mapping is skipped without a warning.
+        columns |= {title: None for title, key in self.origins.items() if mapping.title_of(title) or key in mapping.ignored}
+        layout = layout._replace(columns=columns)
         for frame in context.frames(content.grids_of(chunked(rows), " ", header), layout):
             frame.skip(frame.texts(PART) != "", self.parts, is_counted_elsewhere=True, warns=False)
             for field, title, unit, _ in list(frame.readings.values()):
                 frame.describe(field, self.origins.get(title, title), unit)
             yield frame
+
+    def _keys_named(self, titles: list[str], content: Content) -> list[str]:
+        """Return the keys of the log that these titles name. A job may lack a key, so this reads on until it has seen them all."""
+        missing = set(map(header_key, titles)) - set(map(header_key, self.origins))
+        keys = []
+        records = filter(None, map(self.parse, text_lines(content.blocks())))
+        while missing and (record := next(records, None)):
+            for key in record:
+                if header_key(key) in missing:
+                    missing.remove(header_key(key))
+                    keys.append(key)
+        return keys
 
 
 def _pbs_record(line: str) -> Record | None:
@@ -55,8 +82,11 @@ def _pbs_record(line: str) -> Record | None:
         return None
     job_id, text = match.groups()
     pairs = dict(word.split("=", 1) for word in text.split() if "=" in word)
-    record = {title: pairs.get(key, "") for title, key in _PBS_KEYS.items()}
-    record["memory"] = _PBS_MEMORY.sub("ib", pairs.get("Resource_List.mem", ""))
+    record = {key: _PBS_MEMORY.sub("ib", value) if key.endswith("mem") else value for key, value in pairs.items()}
+    record |= {title: pairs.get(key, "") for title, key in _PBS_KEYS.items()}
+    record |= dict.fromkeys(_PBS_REQUESTS, "")  # no key of the log may stand in for one of these
+    record["memory"] = record.get("Resource_List.mem", "")
+    record["time_limit"] = pairs.get("Resource_List.walltime", "")
     record[PART] = job_id if "[]" in job_id else ""  # 7[] is a whole array, and 7[1] one of its jobs
     return record | {title: str(count) for title, count in _pbs_counts(pairs).items() if count}
 
@@ -89,8 +119,41 @@ def _count(text: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-def _parser(pattern: re.Pattern[str]) -> Callable[[str], Record | None]:
-    return lambda line: match.groupdict("") if (match := pattern.match(line)) else None
+def _grid_engine_record(line: str) -> Record | None:
+    if not line or line[0] == "#" or line[0].isspace():
+        return None
+    line = _GRID_ENGINE_CLOCK.sub(lambda clock: str(int(clock[1]) * 3600 + int(clock[2]) * 60 + int(clock[3])), line)
+    fields = dict(zip(_GRID_ENGINE_FIELDS, line.split(":")))
+    is_whole = "task_number" in fields and all(fields[key].isdecimal() for key in ("submission_time", "start_time", "end_time", "slots"))
+    if not is_whole:
+        return dict.fromkeys(_GRID_ENGINE_KEYS, "")
+    requests = _grid_engine_requests(fields.get("category", ""))
+    record = requests | fields | {title: fields[key] for title, key in _GRID_ENGINE_KEYS.items()}
+    record["time_limit"] = requests.get("h_rt", "")
+    record[PART] = "task" if _GRID_ENGINE_TASK.match(fields.get("pe_taskid", "")) else ""
+    return record
+
+
+def _grid_engine_requests(category: str) -> dict[str, str]:
+    """Return the resources that a job has requested, from its options such as ``-U staff -l h_rt=3600,h_vmem=4G -pe smp 4``."""
+    requests = {}
+    for option, argument in pairwise(category.split()):
+        if option == "-l":
+            pairs = (each.partition("=") for each in argument.split(","))
+            requests |= {name: _grid_engine_amount(value) for name, _, value in pairs}
+    return requests
+
+
+def _grid_engine_amount(text: str) -> str:
+    """Return a request as a cell. Grid Engine writes 4G for 4 GiB, 4g for 4 GB, and INFINITY for no limit."""
+    if size := _GRID_ENGINE_SIZE.fullmatch(text):
+        number, suffix = size.groups()
+        return f"{number}{suffix}iB" if suffix.isupper() else f"{number}{suffix.upper()}B"
+    return "" if text.upper() == "INFINITY" else text
+
+
+def _lsf_record(line: str) -> Record | None:
+    return match.groupdict("") if (match := _LSF_JOB.match(line)) else None
 
 
 _PBS_REQUESTS = {
@@ -98,19 +161,29 @@ _PBS_REQUESTS = {
     "cpu": "total_execution_slots, ncpus, ppn, procs or nodect",
     "gpu": "ngpus or gpus",
     "memory": "mem",
+    "time_limit": "Resource_List.walltime",
 }
+_OTHER_KEYS = "--column maps any other key"
 LOGS = (
-    BatchLog(r"[\d/]{10} [\d:]{8};[A-Z];", _pbs_record, _PBS_KEYS | _PBS_REQUESTS, "records of whole arrays"),
+    BatchLog(
+        r"[\d/]{10} [\d:]{8};[A-Z];",
+        _pbs_record,
+        _PBS_KEYS | _PBS_REQUESTS,
+        f"cores, nodes, GPUs, memory and time limits are read; {_OTHER_KEYS}",
+        "records of whole arrays",
+    ),
     BatchLog(
         r"([^:,\s]*:){8}(\d+:){3}([^:\n]*:){33}",
-        _parser(_GRID_ENGINE_JOB),
-        {"owner": "owner", "arrival": "submission_time", "start": "start_time", "end": "end_time", "cpu": "slots"},
+        _grid_engine_record,
+        _GRID_ENGINE_KEYS | {"time_limit": "h_rt"},
+        f"cores and time limits are read; {_OTHER_KEYS}",
         "tasks of parallel jobs",
     ),
     BatchLog(
         '"JOB_FINISH" ',
-        _parser(_LSF_JOB),
+        _lsf_record,
         {"end": "Event Time", "cpu": "numProcessors", "arrival": "submitTime", "start": "startTime", "owner": "userName"},
+        "cores are read, so backfilling knows each job's true duration",
     ),
 )
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import numpy as np
 
-from kubesim.workload.traces.formats.batch_logs import find_log
+from kubesim.workload.traces.formats.batch_logs import BatchLog, find_log
 from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs, read_slurm_times, set_time_limits
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
@@ -34,6 +34,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the table. If it has no header, the title of each column is its position, counted from 1."""
     if content.database:
         context.warn(f"{content.name}: reading the table with the most rows, {content.database.largest}")
+    has_requested_times = _is_jobcomp_log(content) or _log_of(content, context) is not None  # a job may have outlasted such a limit
     for frame in _frames(content, context):
         check_totals_row(frame, context.warn)
         _skip_steps(frame)
@@ -48,7 +49,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             _skip_unknown(frame, field)
         if "duration" in frame and "end" in frame:
             _check_durations(frame)
-        if "time_limit" in frame and _is_jobcomp_log(content):
+        if "time_limit" in frame and has_requested_times:
             read_slurm_times(frame, "time_limit")
             set_time_limits(frame, values.run_seconds(frame), values.seconds(frame, "time_limit"))
         elif "time_limit" in frame and "end" in frame and frame.readings["time_limit"].is_assumed:
@@ -56,12 +57,23 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         yield ParsedJobs(frame)
 
 
+def _named_titles(context: ReadContext) -> list[str]:
+    """Return the titles that the user has mapped to fields."""
+    return [title for title, _ in context.mapping.columns if not title.isdecimal()]
+
+
+def _log_of(content: Content, context: ReadContext) -> BatchLog | None:
+    """Return the kind of accounting log that the content is, unless it has a header."""
+    log = find_log(content)
+    return None if log is None or content.has_header([*PODS.headers(), *_named_titles(context)]) else log
+
+
 def _frames(content: Content, context: ReadContext) -> Iterator[Frame]:
-    titles = [title for title, _ in context.mapping.columns if not title.isdecimal()]  # those that the user has named
+    titles = _named_titles(context)
     known = [*PODS.headers(), *titles]
     layout = _layout(content, context.needs_times)
-    if (log := find_log(content)) and not content.has_header(known):
-        context.warn(f"{content.name}: of the requests in this log, only cores are read, and for PBS also nodes, GPUs and memory")
+    if log := _log_of(content, context):
+        context.warn(f"{content.name}: of the requests in this log, only {log.requests}")
         return log.frames(content, context, layout)
     if not titles and content.lacks_header(known, context.mapping.position_of("arrival")):
         positions = [str(index + 1) for index in range(len(content.first_row()))]
