@@ -17,6 +17,7 @@ from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, PodRequests
 from kubesim.types import Object
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Trace
 
+TIME_LIMIT = "kubesim.dev/time-limit"  # the annotation that shows a job's time limit to plugins and policies; it has no effect
 NAME_STEM_MAX = 220  # leaves room for the suffix of an attempt within the 253 characters of a name
 # The defaults that an apiserver would add to a Pod's spec, limited to those that a scheduler plugin may read.
 SPEC_DEFAULTS = {
@@ -63,7 +64,9 @@ class TracePods:
             obj = {**obj, "spec": {**obj["spec"], "schedulingGroup": {"podGroupName": self.group_name(job)}}}
         run_ns, limit_ns = self._progress.planned_ns(self._progress.unit_of(pod))
         if limit_ns < run_ns:  # the job reaches its time limit before its work is done
-            obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": max(-(-limit_ns // SECOND), 1)}}  # rounded up
+            obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": _whole_seconds(limit_ns)}}
+        if (job_limit_ns := int(self._trace.time_limit_ns_J[job])) != NEVER:
+            obj = with_annotations(obj, {TIME_LIMIT: f"{_whole_seconds(job_limit_ns)}s"})
         # The annotation RUN_FOR tells the simulated kubelet how long the Pod's containers run. The trace's Pod has the job's duration
         # there, or no annotation if the job never ends. This attempt may need another time, for example if it resumes from a checkpoint.
         if self._trace.duration_ns_J[job] not in (run_ns, NEVER):
@@ -128,6 +131,11 @@ class TracePods:
         amount_by_resource = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
         cpu_and_memory = (amounts[0], amounts[1])  # always the first two resources; the scoring plugins use these amounts
         return PodRequests(amount_by_resource, nonzero_used=cpu_and_memory, nonzero_scored=cpu_and_memory)
+
+
+def _whole_seconds(limit_ns: int) -> int:
+    """Round a time limit up, as ``activeDeadlineSeconds`` needs it."""
+    return max(-(-limit_ns // SECOND), 1)
 
 
 def status_of(started: int) -> Object:
