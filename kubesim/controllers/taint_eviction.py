@@ -64,6 +64,11 @@ def tolerated_seconds(pod: Object, taints: Sequence[Object]) -> int | None:
     return shortest
 
 
+def _tolerates_all(pod: Object, taints: Sequence[Object]) -> bool:
+    tolerations = pod["spec"].get("tolerations") or ()
+    return all(any(tolerates(toleration, taint) for toleration in tolerations) for taint in taints)
+
+
 def _event(key: str, prefix: str) -> RecordEvent:
     """Return a TaintManagerEviction Event. As upstream, its Pod reference has no uid."""
     namespace, _, name = key.partition("/")
@@ -99,7 +104,8 @@ class TaintEvictionController(ControllerBase):
         if scheduled is None and metadata.get("deletionTimestamp"):
             return DONE
         events: list[Action] = []
-        if seconds:
+        # As upstream, even a toleration of 0 seconds leaves a running timer alone.
+        if seconds or (scheduled is not None and _tolerates_all(pod, taints)):
             _, due_ns = self._scheduled_evictions.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
             if now_ns < due_ns:
                 return Result(requeue_after_ns=due_ns - now_ns)
