@@ -32,18 +32,21 @@ from kubesim.controllers.owned_pods import is_ready
 from kubesim.faults.registry import all_kinds
 from kubesim.selftest.lab import job, workload
 from kubesim.testing import ClusterMachine, strategies
-from kubesim.testing.builders import deployment, node, service
+from kubesim.testing.builders import deployment, namespace, node, service
 from kubesim.testing.generate.lifecycles import lifecycle, lifecycles_of
+from kubesim.testing.generate.specs import manifest
+from kubesim.testing.generate.steps import NAMESPACE, Step, perform
 from kubesim.testing.generate.themes import THEMES
 from kubesim.testing.invariants.watchdog import RollingUpdateBounds
 from kubesim.testing.strategies import histories, play, rollouts
 from tests import tally
 from tests.property.controllers.convergence_inputs import FAULT_KINDS, SEEDS, component_faults, lifecycle_count, nodes_in
 from tests.property.controllers.end_states import Outcome, assert_desired_and_idle, assert_idle, resume_stalled_rollouts
-from tests.property.controllers.further_themes import EXTENDED_THEMES
+from tests.property.controllers.further_themes import BRIEF_JOB, EXTENDED_THEMES
 from tests.property.controllers.lifecycle import assert_kept, check_lifecycle, check_with_broken_watches
 from tests.property.controllers.obstacles import NODE_CHANGES, OBSTACLES
 from tests.property.controllers.strict import StrictMachine
+from tests.property.controllers.templates import with_a_named_container, with_drawn_template, with_drawn_templates
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint
 from tests.property.kubelet import node_histories
 from tests.property.seeded import check_steps, drawing, for_seeds
@@ -83,7 +86,8 @@ class Faults(Rollouts):
     def setup(self):
         super().setup()
         database = workload("StatefulSet", "db", replicas=2, serviceName="db")
-        self.cluster.apply([deployment("web", 3), database, workload("DaemonSet", "agent")])
+        draw = drawing(self.cluster.config.seed)
+        self.cluster.apply([with_drawn_template(each, draw) for each in (deployment("web", 3), database, workload("DaemonSet", "agent"))])
 
 
 class Applications(StrictMachine):
@@ -130,22 +134,34 @@ def test_every_controller_keeps_its_invariants(theme):
     """A *lifecycle* creates the objects of one *theme*, such as Jobs, and then edits and disturbs them.
 
     The machines above spread their steps over too many kinds to reach each controller's rare branches.
-    ``EXTENDED_THEMES`` adds more kinds, refused writes and races to the public ``THEMES``.
+    ``EXTENDED_THEMES`` adds more kinds, refused writes, races and resizes to the public ``THEMES``, and ``templates.py`` more containers.
     """
 
     @settings(SETTINGS, max_examples=lifecycle_count(theme) * EXAMPLES // 100)
-    @given(lifecycles_of(EXTENDED_THEMES, theme, steps_max=30))
+    @given(lifecycles_of(EXTENDED_THEMES, theme, steps_max=30).map(with_drawn_templates))
     def check(steps):
         check_lifecycle(steps)
 
     check()
 
 
+@for_seeds(count=10)
+def test_jobs_end_as_their_containers_demand(seed):
+    """Most Jobs of a lifecycle are edited or deleted before an exit code or a restart can decide them. These are left alone."""
+    draw = drawing(seed)
+    cluster = checked_cluster(seed)
+    cluster.apply(namespace(NAMESPACE))
+    for number in range(20):
+        spec = with_a_named_container(with_drawn_template(draw(BRIEF_JOB), draw)["spec"], draw)
+        perform(cluster, Step("0s", "add", (manifest("batch/v1", "Job", spec, f"job-{number}"),)))
+    assert_kept(cluster.run_until_converged())
+
+
 @for_seeds(count=6)
 def test_the_controllers_keep_their_invariants_while_watches_break(seed):
     """A lifecycle on three control planes, where an apiserver fails just after a change."""
     theme = Random(seed).choice(list(THEMES))
-    check_with_broken_watches(lifecycle(theme, seed, step_count=12), seed)
+    check_with_broken_watches(with_drawn_templates(lifecycle(theme, seed, step_count=12)), seed)
 
 
 @settings(SETTINGS, max_examples=EXAMPLES // 20)

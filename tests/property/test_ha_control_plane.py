@@ -67,7 +67,7 @@ def test_the_claims_hold_in_every_episode_and_hard_situation(etcd):
 def test_the_leaders_survive_a_slow_balancer_after_lost_messages():
     """This case once failed, in the test run with the seed 99249378."""
     topology = Topology(control_planes=3, etcd_members=3, balancing="least-connections", shuffle_ties=True, seed=445823184)
-    run_case(topology, ["lose_single_messages", "slow_active_balancer"])
+    run_case(topology, ["lose_single_messages", "slow_active_balancer"], has_plain_pods=True)
 
 
 # Cases that once failed, each named after the watch event that the kubelets lose. Each has a topology, and the episodes that come before
@@ -88,4 +88,4 @@ LOST_WATCH_EVENTS = {
 @pytest.mark.parametrize("case", LOST_WATCH_EVENTS)
 def test_the_cluster_converges_only_once_the_watches_have_their_lost_events(case):
     topology, earlier_episodes = LOST_WATCH_EVENTS[case]
-    run_case(topology, [*earlier_episodes, "lose_single_messages"])
+    run_case(topology, [*earlier_episodes, "lose_single_messages"], has_plain_pods=True)

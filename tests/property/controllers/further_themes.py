@@ -116,6 +116,15 @@ def disrupted_job():
     return _then("1s", ("add", job), "8s", ("evict", OneOf(0, 1)), "20s", ("evict", OneOf(0, 1, 2)))
 
 
+def brief_job():
+    """Its outcome depends on the exit codes or the restarts of its first few Pods."""
+    policy = {"podFailurePolicy": specs._failure_policy("FailJob", "FailJob", "Count")}
+    per_index = {**specs.PER_INDEX, "completionMode": "Indexed", "podFailurePolicy": specs._failure_policy("FailIndex")}
+    restarting = {"template": specs._job_template("OnFailure", "5s"), "backoffLimit": OneOf(1, 2, 3)}
+    spec = {"completions": 2, "parallelism": OneOf(1, 2), "backoffLimit": 1, "template": specs._job_template("Never", "5s")}
+    return manifest("batch/v1", "Job", {**spec, MERGED: OneOf(policy, policy, per_index | {"backoffLimitPerIndex": 1}, restarting)})
+
+
 def rollover():
     """A third version arrives while two others have available Pods."""
     first, second, third = specs.GOOD_VERSIONS
@@ -132,10 +141,14 @@ def reserved_storage():
     return OneOf(("add", specs.CLAIM | {"spec": claim}), ("add", specs.VOLUME | {"spec": volume}))
 
 
+BRIEF_JOB = brief_job()
 ADD_POD = ("add", pod(initContainers=INIT_CONTAINERS))
 # A large ReplicaSet that shrinks in small steps keeps its Pods sorted.
 SMALL_STEPS = _then(*(each for size in (30, 35, 34, 33, 3) for each in ("20s", _edit("ReplicaSet", replicas=size))))
 CYCLE = _then("1s", ("own", 0, "Secret", 1, True), "1s", ("own", 1, "Secret", 0, True), "1s", _remove("Secret"))
+# Some of these fit at once, some only once other Pods have gone, and the last never.
+RESIZE = ("resize", ANY, OneOf("main", "main", "second", "proxy"), OneOf("50m", "300m", "300m", "7", "7800m", "64"))
+RESIZED_THEMES = ("Deployment", "StatefulSet", "Job", "HorizontalPodAutoscaler", "Node", "Pod", "ResourceQuota")
 FURTHER_CHANGES = {
     **{kind: new_template(kind) for kind in ("ReplicationController", "StatefulSet")},
     **dict.fromkeys(("Node", "ResourceQuota", "Service"), ADD_POD),
@@ -156,7 +169,8 @@ def extended(name, theme):
     write = OneOf(*WRITES[name])
     refusal = _then("1s", ("refuse", write), "1s", theme.changes)
     further = OneOf(refusal, refusal, ("allow",), ("interfere",), *[FURTHER_CHANGES.get(name, theme.changes)] * 3)
-    return theme._replace(changes=OneOf(*[theme.changes] * 8, further, further, races(name, theme)))
+    resize = RESIZE if name in RESIZED_THEMES else theme.changes
+    return theme._replace(changes=OneOf(*[theme.changes] * 7, resize, further, further, races(name, theme)))
 
 
 def nodes():

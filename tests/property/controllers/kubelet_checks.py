@@ -7,7 +7,7 @@ from kubesim.api import meta
 from kubesim.testing.invariants.controllers.volumes import claim_names
 from kubesim.testing.invariants.state import ATTACHMENTS, CLAIMS, VOLUMES
 from kubesim.testing.invariants.terms import condition, describe, field, has
-from kubesim.testing.invariants.watchdog import is_terminal, requests
+from kubesim.testing.invariants.watchdog import _with_allocated_requests, is_terminal, requests
 
 GRACE_SECONDS = 30
 NANOS_PER_MILLI = 10**6
@@ -122,7 +122,7 @@ def _node_problems(state, node, pods):
 def _leaks(kubelet, pods):
     """The kubelet holds resources for exactly its unfinished Pods. In the API, a leak would show only once the node is full."""
     unfinished = [pod for pod in pods if not is_terminal(pod)]
-    millicores = sum(requests(pod).get("cpu", 0) for pod in unfinished) // NANOS_PER_MILLI
+    millicores = sum(requests(_with_allocated_requests(pod)).get("cpu", 0) for pod in unfinished) // NANOS_PER_MILLI
     held = kubelet.resources
     if (held.pods_used, held.cpu_used) != (len(unfinished), millicores):
         yield f"holds {held.cpu_used}m CPU for {held.pods_used} Pods; expected {millicores}m for {len(unfinished)}"

@@ -3,6 +3,8 @@
 from random import Random
 from zlib import crc32
 
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import patch
 from kubesim.controllers.runner import ControllerManager
 from kubesim.controllers.selection import select_controllers
 from kubesim.kernel.time import MINUTE, SECOND, parse_duration
@@ -51,6 +53,20 @@ def assert_kept(cluster, has_timers=False):
     assert not problems, "\n".join(problems)
 
 
+def resize(cluster, number, container_name, cpu):
+    """Change the request of a container or a sidecar, if the Pod has it and no quota forbids that."""
+    pods = cluster.list("Pod", NAMESPACE)
+    pod = pods[number % len(pods)] if pods else {"spec": {}}
+    for field in ("containers", "initContainers"):
+        if container_name in [each["name"] for each in pod["spec"].get(field, ())]:
+            body = {"spec": {field: [{"name": container_name, "resources": {"requests": {"cpu": cpu}}}]}}
+            try:
+                cluster.apiserver.call(patch("pods", NAMESPACE, pod["metadata"]["name"], body, "strategic", "resize"))
+            except ApiError as error:
+                if error.reason != "Forbidden":
+                    raise
+
+
 def perform_any(cluster, step):
     """Also perform the operations of ``further_themes.py`` and ``races.py``."""
     match step.operation, *step.arguments:
@@ -77,6 +93,8 @@ def perform_any(cluster, step):
             if pods:
                 tolerations = [each | {"tolerationSeconds": seconds} for each in pods[number % len(pods)]["spec"]["tolerations"]]
                 perform(cluster, Step("0s", "patch", ("Pod", number, {"spec": {"tolerations": tolerations}})))
+        case "resize", number, container_name, cpu:
+            resize(cluster, number, container_name, cpu)
         case "add", {"kind": "VolumeSnapshotClass"} as obj:
             cluster.apply(obj)  # which installs the definitions
         case _:

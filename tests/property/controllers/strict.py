@@ -15,6 +15,7 @@ from kubesim.testing.invariants.contract import Check
 from kubesim.testing.invariants.controllers.cron_jobs import _last_due, _misses_no_run
 from kubesim.testing.invariants.controllers.stateful_sets import _claim_names, _Set
 from kubesim.testing.invariants.final_checks import _run
+from kubesim.testing.invariants.job_terms import INDEX
 from kubesim.testing.invariants.state import CLAIMS, CRON_JOBS, STATEFUL_SETS, State, Unknown
 from kubesim.testing.invariants.terms import describe, has
 from tests.property.controllers.kubelet_checks import unfinished_work, writes_pods_truthfully
@@ -59,6 +60,8 @@ class StrictChecks(WriteChecks):
         write = self._log[request.resource][-1].write
         if request.user != USER:
             assert_no_transition_runs_backwards(write.old, write.new, request.user)
+        if request.resource == "pods" and write.action == "create":
+            _assert_each_container_is_complete(write.new)
         if request.user.startswith("system:node:"):
             rule, check = rules.PHASES, writes_pods_truthfully
         elif request.user in self._checks_by_user:
@@ -115,6 +118,16 @@ class StrictChecks(WriteChecks):
         due_ns = _last_due(cron_job, state.seconds_since(0) - 1) * SECOND
         if due_ns > seen_ns and not meta.is_terminating(cron_job):
             yield from _misses_no_run(state, meta.with_metadata(cron_job, generation=1))
+
+
+def _assert_each_container_is_complete(pod):
+    """Init containers and sidecars too get the token of the ServiceAccount, and the completion index of an Indexed Job."""
+    has_token = any(each["name"].startswith("kube-api-access-") for each in pod["spec"].get("volumes", ()))
+    for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
+        subject = f"the container {container['name']} of {describe(pod)}"
+        assert bool(container.get("volumeMounts")) or not has_token, f"{subject} mounts no token"
+        variables = [each["name"] for each in container.get("env", ())]
+        assert "JOB_COMPLETION_INDEX" in variables or INDEX not in meta.annotations_of(pod), f"{subject} lacks its completion index"
 
 
 def _forget_failures_without_a_retry(cluster):

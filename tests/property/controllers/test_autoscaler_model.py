@@ -8,6 +8,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.observe.listener import WriteListener
 from kubesim.testing import builders
 from kubesim.testing.generate.choices import OneOf
+from tests.property.controllers.templates import with_drawn_template
 from tests.property.seeded import drawing, for_seeds
 
 REPLICAS_MAX, PERIOD_SECONDS = 7, 60
@@ -32,12 +33,25 @@ def sizes_towards(millicores, replicas, step):
             yield replicas
 
 
-@for_seeds(12)
+def deployment_for(metric, draw):
+    """The containers that the metric reads request 200m together. A sidecar counts for the whole Pod, and an init container does not."""
+    deployment = with_drawn_template(builders.deployment("web", 1, cpu="200m"), draw)
+    spec = deployment["spec"]["template"]["spec"]
+    main, *others = [*spec["containers"], *(each for each in spec.get("initContainers", ()) if "restartPolicy" in each)]
+    for container in others:
+        container["resources"] = {"requests": {"cpu": "50m"}}
+    if metric["type"] == "Resource":
+        main["resources"]["requests"]["cpu"] = f"{200 - 50 * len(others)}m"
+    return deployment
+
+
+@for_seeds(20)
 def test_an_autoscaler_scales_when_and_as_far_as_in_the_model(seed):
     draw = drawing(seed)
     cluster, scalings = Cluster(nodes=1, seed=seed), []
     options = draw(OneOf({}, *[{"behavior": {"scaleUp": RULES, "scaleDown": RULES}}] * 2))
-    cluster.apply(builders.deployment("web", 1, cpu="200m"), builders.autoscaler("web", REPLICAS_MAX, metrics=[draw(METRIC)], **options))
+    metric = draw(METRIC)
+    cluster.apply(deployment_for(metric, draw), builders.autoscaler("web", REPLICAS_MAX, metrics=[metric], **options))
     cluster.set_demand("Deployment", "web", cpu="100m")
 
     def note_scaling(time_ns, request, deployment, revision):
@@ -45,8 +59,11 @@ def test_an_autoscaler_scales_when_and_as_far_as_in_the_model(seed):
             scalings.append((time_ns / SECOND, deployment["spec"]["replicas"]))
 
     cluster.run_for("10m").apiserver.audit.append(WriteListener(note_scaling, "deployments.apps"))
-    for millicores in draw([OneOf(50, 150, 212, 350, 425, 570, 900)] * 5):
+    for _ in range(6):
         replicas = cluster.get("Deployment", "web")["spec"]["replicas"]
+        # A utilization has whole percents, so 2 millicores a Pod are the smallest step beyond the tolerance.
+        at_the_tolerance = OneOf(*(replicas * each for each in (88, 90, 110, 112)))
+        millicores = draw(OneOf(50, 150, 212, 350, 425, 570, 900, *[at_the_tolerance] * 4))
         is_up = millicores > 100 * replicas
         window, step = (0 if is_up else 300), None
         if options:

@@ -69,12 +69,15 @@ def _deal_episodes(rng):
     return [shuffled[first::hand_count] for first in range(hand_count)]
 
 
-def run_case(topology, episodes):
-    """Run the episodes under all checks, and return the situations that were reached. A failure gets its case as a note."""
+def run_case(topology, episodes, has_plain_pods=False):
+    """Run the episodes under all checks, and return the situations that were reached. A failure gets its case as a note.
+
+    ``has_plain_pods`` keeps the timing of a case that has failed with Pods of one container.
+    """
     begun = []
     log = []
     try:
-        scene = Scene(topology, log)
+        scene = Scene(topology, log, has_plain_pods)
         scene.recover()
         for name in episodes:
             # An episode keeps its random choices when hypothesis drops the others.

@@ -20,6 +20,7 @@ from tests.property.ha.history import History
 from tests.property.ha.leaders import COMPONENTS, LeaderChecks
 from tests.property.ha.watch_requests import WatchRequests
 from tests.property.ha.workload import CONTROLLERS, Workload, install
+from tests.property.seeded import drawing
 
 COMPACTION_NS = 8 * SECOND  # short enough for a watch to fall behind a compaction during one fault
 FAILOVER_SECONDS = 20  # the Lease's duration, and a round before and after it
@@ -39,13 +40,13 @@ class Topology(NamedTuple):
 
 
 class Scene:
-    def __init__(self, topology, log_lines):
+    def __init__(self, topology, log_lines, has_plain_pods=False):
         self.rng = rng = Random(topology.seed)
         self.reached = reached = set()
         self._log_lines = log_lines
         with mock.patch("kubesim.cluster.ha.LoadBalancer", CheckedBalancer):
             self.cluster = Cluster(nodes=2, controllers=CONTROLLERS, record=False, **topology._asdict())
-        install(self.cluster)
+        install(self.cluster, None if has_plain_pods else drawing(topology.seed))
         self.kernel = self.cluster.kernel
         self.plane = plane = self.cluster.parts
         self.masters = list(plane.apiservers)

@@ -6,6 +6,7 @@ from kubesim.testing import builders
 from kubesim.testing.invariants import broken
 from kubesim.testing.invariants.state import DEPLOYMENTS, JOBS, RESOURCES, STATEFUL_SETS
 from kubesim.testing.invariants.watchdog import Watchdog
+from tests.property.controllers.templates import with_drawn_template
 
 CONTROLLERS = ",".join(
     f"{name}-controller" for name in ("deployment", "replicaset", "statefulset", "job", "endpointslice", "node-lifecycle", "serviceaccount")
@@ -13,10 +14,14 @@ CONTROLLERS = ",".join(
 CHECKED_KINDS = ("Pod", "Deployment", "ReplicaSet", "StatefulSet")
 
 
-def install(cluster):
+def install(cluster, draw=None):
     """``web`` and ``db`` are changed at random, ``probe`` shows whether the leaders work, and ``steady`` is left alone."""
-    deployments = [builders.deployment(name, 1) for name in ("web", "probe", "steady")]
-    cluster.apply([*deployments, builders.service("web"), workload("StatefulSet", "db", replicas=1, serviceName="db")])
+    web, *others = [builders.deployment(name, 1) for name in ("web", "probe", "steady")]
+    database = workload("StatefulSet", "db", replicas=1, serviceName="db")
+    if draw is not None:
+        web = with_drawn_template(web, draw)
+        database = with_drawn_template(database, draw)
+    cluster.apply([web, *others, builders.service("web"), database])
     cluster.run_until_converged()
 
 

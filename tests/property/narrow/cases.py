@@ -15,6 +15,7 @@ from kubesim.testing.generate.specs import FLAG, manifest
 from kubesim.testing.generate.steps import NAMESPACE, Step
 from kubesim.testing.generate.themes import ANY, _edit, _fault, _mark, _remove
 from tests.property.controllers.races import TIME_OUTS, lag
+from tests.property.controllers.templates import with_drawn_template
 
 STEP_COUNT = 10
 PAUSES = OneOf("0s", "2ms", "1s", "1s", "3s", "6s", "20s", "60s", "100s")
@@ -142,6 +143,7 @@ def draw_case(seed):
     draw = partial(resolve, stream)
     options = draw(OPTIONS) | {"seed": seed}
     objects = draw(OBJECTS) + draw([rarely(builders.service("a", namespace=NAMESPACE))])
+    objects[0] = with_drawn_template(objects[0], partial(resolve, Stream(seed, "template")))
     obstacle = any_two(stream, obstacles_for(objects, options))
     fault = any_two(stream, FAULTS)
     change = any_two(stream, changes_for(objects[0]))

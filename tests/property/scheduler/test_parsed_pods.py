@@ -13,7 +13,7 @@ import numpy as np
 from kubesim.scheduler import SchedulingEngine
 from kubesim.scheduler.framework.contract import Prepared, Skip
 from kubesim.scheduler.state import pod_facts
-from kubesim.scheduler.state.spread_constraints import HARD, SOFT, compile_constraints
+from kubesim.scheduler.state.spread_constraints import HARD, SOFT, compile_constraints, default_selector
 from kubesim.testing.generate.choices import MERGED, OneOf, maybe, rarely
 from tests.property.scheduler import plain_manifests as read
 from tests.property.scheduler.differences import PROFILE, assert_same_on_each_node, counterexample
@@ -56,6 +56,8 @@ ANY_SPEC = PLACED_SPEC | {
 }
 METADATA = {"name": "p", "namespace": OneOf("default", "default", "other"), "labels": POD_LABELS}
 OWNER = {"kind": "ReplicaSet", "name": OneOf("a", "b"), "controller": maybe(True, False)}
+OWNER_SELECTOR = {"version": "1"}
+SERVICES = (("default", {"app": "a"}), ("default", {"tier": "a"}), ("other", {"app": "a", "tier": "b"}))  # namespaces and selectors
 ANY_POD = {
     "metadata": METADATA | {"ownerReferences": rarely([maybe(OWNER), OWNER]), "deletionTimestamp": rarely("2026-01-01T00:00:00Z")},
     "spec": ANY_SPEC,
@@ -69,6 +71,11 @@ ANY_POD = {
 @for_seeds(100)
 def test_each_field_and_signature_follows_the_manifest(seed):
     engine = SchedulingEngine()
+    for number, (namespace, selector) in enumerate(SERVICES):
+        engine.set_object("services", {"metadata": {"name": f"s{number}", "namespace": namespace}, "spec": {"selector": selector}})
+    engine.set_object(
+        "replicasets", {"metadata": {"name": "a", "namespace": "default"}, "spec": {"selector": {"matchLabels": OWNER_SELECTOR}}}
+    )
     framework = engine.frameworks[PROFILE]
     plugins = {plugin.name: plugin for plugin in (*framework.filter, *framework.score)}
     pods = Variants(ANY_POD, Random(seed))
@@ -78,8 +85,8 @@ def test_each_field_and_signature_follows_the_manifest(seed):
         pod = pods.step()
         info = engine.parse(pod)
         expected = plain_fields(pod)
-        assert_same_fields(parsed_fields(info, info.facts), expected, pod)
-        assert_same_fields(parsed_fields(info, pod_facts.PodFacts(pod["spec"])), expected, pod)
+        assert_same_fields(parsed_fields(info, info.facts, plugins), expected, pod)
+        assert_same_fields(parsed_fields(info, pod_facts.PodFacts(pod["spec"]), plugins), expected, pod)
         assert not info.is_equivalent(previous) or plain_fields(previous.obj) == expected
 
         for name, inputs in plugin_inputs(pod, expected).items():
@@ -119,12 +126,22 @@ def plain_fields(pod):
         "volumes": read.volumes(spec),
         "features": sum(bit for bit, is_used in features.items() if is_used),
         "images": read.images(spec),
+        "default spread selector": plain_default_selector(metadata, controllers),
         "identity": (metadata["namespace"], metadata["labels"], next(iter(controllers), None), "deletionTimestamp" in metadata),
         "nodes": (spec.get("nodeName", ""), pod["status"].get("nominatedNodeName", "")),
     }
 
 
-def parsed_fields(info, facts):
+def plain_default_selector(metadata, controllers):
+    """It joins the selectors of the Pod's controller and of each Service that selects the Pod."""
+    namespace, labels = metadata["namespace"], metadata["labels"]
+    selectors = [selector for each_namespace, selector in SERVICES if each_namespace == namespace and selector.items() <= labels.items()]
+    if namespace == "default" and controllers[:1] == [("ReplicaSet", "a")]:
+        selectors.append(OWNER_SELECTOR)
+    return {(key, "In", frozenset([value])) for selector in selectors for key, value in selector.items()}
+
+
+def parsed_fields(info, facts, plugins):
     """Some plugins read ``facts.spec``, which is that of the first Pod with these facts."""
     rules = facts.node_rules
     constraints = facts.spec.get("topologySpreadConstraints", [])
@@ -145,7 +162,8 @@ def parsed_fields(info, facts):
         "group": facts.group,
         "volumes": (facts.claims, facts.has_claims, facts.volume_count),
         "features": facts.features,
-        "images": read.images(facts.spec),
+        "images": sorted(plugins["ImageLocality"].pre_score(info, None).names),
+        "default spread selector": as_plain_selector(default_selector(info, plugins["PodTopologySpread"].objects)),
         "identity": (info.namespace, info.labels, info.owner(), info.is_terminating),
         "nodes": (info.node_name, info.nominated_node),
     }
@@ -190,7 +208,7 @@ def assert_same_fields(found, expected, pod):
 
 
 def plugin_inputs(pod, fields):
-    """Return what each plugin's results depend on, in a cluster without other Pods, Namespaces and Services."""
+    """Return what each plugin's results depend on, in a cluster without other Pods and Namespaces."""
     _, scored_requests = fields["non-zero requests"]
     required = fields["node selector"], fields["required node terms"]
     constraints = [each for of_one_action in fields["spread"] for each in of_one_action]
@@ -206,7 +224,7 @@ def plugin_inputs(pod, fields):
         "NodeResourcesBalancedAllocation": [fields["requests"].get(name, 0) for name in ("cpu", "memory")],
         "ImageLocality": fields["images"],
         "PodTopologySpread": (
-            fields["spread"],
+            fields["spread"] if constraints else fields["default spread selector"],
             pod["metadata"]["namespace"] if constraints else None,
             required if any(each["honors affinity"] for each in constraints) else None,
             fields["tolerations"] if any(each["honors taints"] for each in constraints) else None,

@@ -2,7 +2,7 @@
 
 The ways are the compiled cycle, the search with the compiled selection of victims, and the search that tries each node on the table.
 The compiled cycle tells only its choice, so the chosen node is removed, and it chooses again until none is left.
-Each node differs from the one before in one or two choices, so that the later criteria decide too.
+Each node differs from the one before in a few choices, so that the later criteria decide too.
 """
 
 from collections import Counter
@@ -26,13 +26,14 @@ NOT_STARTED = "9999-12-31T23:59:59Z"
 TASK = {
     "cpu": OneOf(1, 1, 2, 3),
     "memory": OneOf(0, 1, 1),
-    "priority": OneOf(PRIORITY_MIN, PRIORITY_MIN, -1, 1, 1, 1, 2, 2, 3),
     "start": OneOf(*START_TIMES, NOT_STARTED),
-    "budgets": [rarely("x"), rarely("y")],
     "has_port": OneOf(*[False] * 7, True),
 }
+# Each example has only some priorities, and may have no budgets. Otherwise the first criteria would nearly always decide.
+PRIORITIES = ((PRIORITY_MIN, 1), (PRIORITY_MIN, PRIORITY_MIN, 1), (-1, 1), (1, 1, 2), (PRIORITY_MIN, -1, 1, 2, 3))
+GUARDS = ([], [rarely("x"), rarely("y")])
 # What a node has beyond the requests of its Pods. So the new Pod often fits exactly, or lacks one unit.
-NODE = {"tasks": [TASK, TASK, TASK, maybe(TASK), maybe(TASK)], "cpu": OneOf(0, 0, 1), "memory": OneOf(0, 1, 2), "pods": OneOf(0, 1, 9)}
+SPARE = {"cpu": OneOf(0, 0, 1), "memory": OneOf(0, 1, 2), "pods": OneOf(0, 1, 9)}
 NEW_TASK = {"cpu": OneOf(2, 3, 4, 5), "memory": OneOf(0, 1, 2), "priority": OneOf(2, 3, 4), "has_port": OneOf(False, False, True)}
 BUDGETS = {"x": OneOf(0, 0, 1, 2), "y": OneOf(0, 1, 9)}  # the disruptions that each allows
 NODE_COUNT = 6
@@ -98,10 +99,11 @@ def engine_of(nodes, budgets):
 
 
 def draw_nodes(rng):
-    variants = Variants(NODE, rng)
+    task = TASK | {"priority": OneOf(*rng.choice(PRIORITIES)), "budgets": rng.choice(GUARDS)}
+    variants = Variants(SPARE | {"tasks": [task, task, task, maybe(task), maybe(task)]}, rng)
     nodes = []
     for _ in range(NODE_COUNT):
-        for _ in range(rng.randint(1, 2)):
+        for _ in range(rng.choice((1, 2, 6))):
             variants.step()
         nodes.append(variants.value)
     rng.shuffle(nodes)
@@ -138,14 +140,17 @@ def check_search(engine, new_pod, expected):
     return len(ranking._table_results)
 
 
-def check_compiled_cycle(engine, new_pod, expected):
+def check_each_choice(engine, new_pod, expected):
+    remaining = dict(expected)
     for name in sorted(expected, key=lambda name: expected[name][0]):
+        check_search(engine, new_pod, remaining)
         decision = engine.decide(engine.parse(new_pod), brief=True)
         assert not decision.has_diagnosis, "the compiled cycle has not run"
         chosen = decision.post_filter.preemption.chosen
         (violation_count, *_), victims = expected[name]
         assert (chosen.node_name, chosen.violation_count, victims_of(chosen)) == (name, violation_count, victims)
         engine.remove_node(name)
+        del remaining[name]
     outcome = engine.decide(engine.parse(new_pod), brief=True).post_filter
     assert outcome is None or outcome.preemption is None
 
@@ -172,7 +177,7 @@ def test_every_candidate_has_the_victims_and_the_rank_of_the_model():
 
         engine = engine_of(nodes, budgets)
         reached["compiled selection"] += check_search(engine, pod_of(new), expected) == 0
-        check_compiled_cycle(engine, pod_of(new), expected)
+        check_each_choice(engine, pod_of(new), expected)
         with patch.object(dry_runs, "interfering_rows", lambda *_: None):
             assert check_search(engine_of(nodes, budgets), pod_of(new), expected) >= len(expected), "the reference has not run"
 
