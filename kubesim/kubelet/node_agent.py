@@ -31,6 +31,7 @@ from kubesim.kubelet.interfaces.cri import PullOutcome
 from kubesim.kubelet.interfaces.simulated import SimulatedImages, SimulatedRuntime
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
 from kubesim.kubelet.models.contract import PodBehaviour
+from kubesim.kubelet.models.draws import Draws, has_distributions
 from kubesim.kubelet.node_status import NodeStatus
 from kubesim.kubelet.pod_state import GONE, REBOOT, REJECT, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
@@ -51,9 +52,9 @@ class NodeAgent:
     """A node of a simulated cluster, kubelet and runtime included."""
 
     __slots__ = (
-        "alive", "awaited_images", "connected", "host", "images", "inbox", "kernel", "kubelets", "link", "mirrors", "model", "monitor",
-        "name", "network", "node", "recorder", "registered_ns", "registrar", "resizes", "resources", "runtime", "shutdown", "static",
-        "status", "stream", "user", "workers",
+        "alive", "awaited_images", "connected", "draws", "host", "images", "inbox", "kernel", "kubelets", "link", "mirrors", "model",
+        "monitor", "name", "network", "node", "recorder", "registered_ns", "registrar", "resizes", "resources", "runtime", "shutdown",
+        "static", "status", "stream", "user", "workers",
     )  # fmt: skip
 
     def __init__(self, kubelets: SharedState, node: Object) -> None:
@@ -76,6 +77,7 @@ class NodeAgent:
         self.inbox: dict[str, Object | None] = {}  # Pod uid -> the latest version that the node has missed, or None if the Pod was deleted
         self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # image -> the callbacks to run once it is present
         self.resizes: dict[str, PodContext] = {}  # the Pods whose in-place resize is deferred, by uid
+        self.draws: dict[str, Draws] = {}  # by uid, for the Pods whose behaviour has distributions
         self.alive = self.connected = True
         self.registrar = Registrar(self)
         self.status = NodeStatus(self, node["status"])
@@ -195,9 +197,10 @@ class NodeAgent:
         """Determine how a Pod's simulated containers will behave, and pass that to the container runtime."""
         if self.kubelets.behaviors is not None:
             pod = self.kubelets.behaviors.annotated(pod)  # adds the settings of matching Behavior objects (a kubesim CRD) as annotations
-        behaviour = self.model.behaviour(pod)
-        if not behaviour.is_default:
-            behaviour = behaviour.sample(self.stream)  # draws the random values
+        behaviour = self.kubelets.behaviour_of(pod)
+        if not behaviour.is_default and has_distributions(behaviour):
+            draws = self.draws.setdefault(pod["metadata"]["uid"], Draws())
+            behaviour = draws.sample(behaviour, pod, self.stream)
         for override in self.kubelets.behaviour_overrides:  # injected faults
             behaviour = override(pod, behaviour)
         if self.runtime.behaviours or not behaviour.is_default:  # otherwise there is nothing to set or to clear
@@ -231,6 +234,7 @@ class NodeAgent:
         """Drop the worker of a Pod that was deleted and has terminated."""
         self.workers.pop(worker.uid, None)
         self.resizes.pop(worker.uid, None)
+        self.draws.pop(worker.uid, None)
         self.kubelets.unready_pods.discard(worker.uid)
         self.kubelets.written.drop(worker.uid)
         self.runtime.set_behaviour(worker.uid, DEFAULT_BEHAVIOUR)

@@ -74,6 +74,7 @@ class Probe:
     count: int = 0  # how many times in a row that result was seen
     confirmed_result: bool | None = None  # the latest result that has reached its success or failure threshold
     is_suspended: bool = False  # no probe is scheduled, because the result is not going to change
+    timer: int = 0  # the kernel's handle of the next probe
 
 
 Inputs = dict[tuple[str, str], Object | None]  # by resource and name, the objects that a container has started with
@@ -129,6 +130,7 @@ class Container:
         "parsed",
         "probes",
         "ready",
+        "ready_timer",
         "restarts",
         "started",
         "started_ns",
@@ -140,6 +142,7 @@ class Container:
         self.status = WAITING
         self.attempt = 0
         self.exit_timer = 0  # the handle of the timer at which the simulated container exits, or 0
+        self.ready_timer = 0  # the same for the timer at which it becomes ready without a probe
         self.restarts = 0
         self.started = False
         self.ready = False

@@ -23,6 +23,7 @@ from kubesim.kubelet.pod_state import (
     UPDATE,
     WAKE,
     Call,
+    Container,
     Event,
 )
 from kubesim.kubelet.worker import mounting, retries, running, starting, usage
@@ -67,8 +68,7 @@ class PodWorker(StatusWriter):
         self.pod = new
         metadata = new["metadata"]
         parsed = self.state.parsed if new["spec"] is old["spec"] else resizing.effective_spec(self, new["spec"])
-        may_select_anew = self.node.kubelets.behaviors is not None and new["spec"] != old["spec"]  # a Behavior may select by image
-        if may_select_anew or metadata.get("annotations") != old["metadata"].get("annotations"):
+        if metadata.get("annotations") != old["metadata"].get("annotations") or self._may_behave_differently(old):
             self.refresh_behaviour()
             starting.retry_sub_paths(self)
         elif metadata.get("labels") is not old["metadata"].get("labels"):
@@ -77,21 +77,37 @@ class PodWorker(StatusWriter):
             self._reconcile(new)  # write the status again if another component has changed the kubelet's conditions
         self.handle((UPDATE, new, parsed))
 
+    def _may_behave_differently(self, old: Object) -> bool:
+        """Whether the labels or the spec have changed, and a Behavior or a user's model may read them."""
+        kubelets, new = self.node.kubelets, self.pod
+        if kubelets.behaviors is None and kubelets.has_default_behaviour:
+            return False
+        return bool(new["metadata"].get("labels") != old["metadata"].get("labels") or new["spec"] != old["spec"])
+
     def refresh_behaviour(self) -> None:
         """Determine the Pod's behaviour again, and apply it to the running containers."""
         before = self.behaviour
         self.behaviour = self.node.resolve_behaviour(self.pod)
         for container in self.state.containers:
             if container.status == RUNNING:
-                parsed = container.parsed
-                usage.track_usage(self, container)
-                if _exit_has_changed(before.of(parsed.name), self.behaviour.of(parsed.name)):
-                    keeps_running = parsed.restart == "Always"
-                    running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, keeps_running)
+                self._follow_behaviour(container, before.of(container.parsed.name))
         self.usage_changed()
         self.node.kubelets.usage_changed(self.pod)
         self.handle((REPROBE,))  # probes may now give other results, so run them again
         self.expect_retry()
+
+    def _follow_behaviour(self, container: Container, old: ContainerBehaviour) -> None:
+        """Replace the timers that a running container has from its ``old`` behaviour."""
+        parsed = container.parsed
+        new = self.behaviour.of(parsed.name)
+        usage.track_usage(self, container)
+        if _exit_has_changed(old, new, self.is_endless):
+            keeps_running = parsed.restart == "Always"
+            running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, keeps_running)
+        if old.ready_after_ns != new.ready_after_ns:
+            running.reschedule_ready(self, container)
+        if (old.ready_after_ns, old.live_for_ns) != (new.ready_after_ns, new.live_for_ns):
+            running.suspend_probes(self, container)
 
     def add_memory(self, name: str, amount_bytes: int) -> None:
         """Add ``amount_bytes`` to the memory usage of the container ``name``, replacing any amount that was added before.
@@ -149,10 +165,13 @@ class PodWorker(StatusWriter):
         self.node.forget(self)
 
 
-def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour) -> bool:
-    """Whether a running container's scripted exit must be rescheduled. If only its run time was unset, the scheduled exit stays."""
-    runs_differently = (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
-    return old.crashes != new.crashes or (new.run_for_ns is not None and runs_differently)
+def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour, is_endless: bool) -> bool:
+    """Whether a running container's exit must be rescheduled. An endless Pod has no default run time to fall back on."""
+    if old.crashes != new.crashes:
+        return True
+    if is_endless and new.run_for_ns is None:
+        return False
+    return (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
 
 
 # Indexed by the call constants of pod_state.py.

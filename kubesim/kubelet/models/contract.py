@@ -14,6 +14,8 @@ from kubesim.kubelet.facts import ParsedContainerSpec
 from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution
 from kubesim.types import Object
 
+DRAWN_ONCE = ("ready_after_ns", "live_for_ns", "start_delay_ns", "stop_delay_ns")  # the fields whose value is drawn once per Pod
+
 
 class Image(NamedTuple):
     """An image in its registry; a pull fails with ``error`` when it is not empty."""
@@ -69,13 +71,13 @@ class ContainerBehaviour:
     volumes: dict[str, Curve] = field(default_factory=dict)  # bytes written into emptyDir volumes, by name
 
     def copy(self) -> "ContainerBehaviour":
-        """A shallow copy. The values are never modified in place."""
-        return replace(self)
+        """A copy that may be modified."""
+        return replace(self, usage=dict(self.usage), volumes=dict(self.volumes))
 
     def sample(self, stream: Stream) -> "ContainerBehaviour":
         """Return a copy with a value drawn for each distribution that applies once per Pod, or ``self`` if there is none."""
         sampled = self
-        for name in ("ready_after_ns", "live_for_ns", "start_delay_ns", "stop_delay_ns"):
+        for name in DRAWN_ONCE:
             value = getattr(self, name)
             if isinstance(value, Distribution):
                 sampled = sampled.copy() if sampled is self else sampled
@@ -98,7 +100,8 @@ class PodBehaviour:
 
     def copy(self) -> "PodBehaviour":
         """A copy that may be modified."""
-        return PodBehaviour(self.default.copy(), dict(self.by_container), self.problems)
+        by_container = {name: behaviour.copy() for name, behaviour in self.by_container.items()}
+        return PodBehaviour(self.default.copy(), by_container, self.problems)
 
     def sample(self, stream: Stream) -> "PodBehaviour":
         """Return a copy in which ``ContainerBehaviour.sample`` is applied to all containers."""
@@ -114,7 +117,7 @@ class Model(Protocol):
     """
 
     def behaviour(self, pod: Object) -> PodBehaviour:
-        """Return the behaviour of a Pod's containers. Called when a kubelet admits the Pod."""
+        """Return the behaviour of a Pod's containers. Called when a kubelet admits the Pod, and again after each edit of it."""
 
     def sandbox_ns(self, stream: Stream) -> int:
         """Return the time to create a sandbox and its network."""

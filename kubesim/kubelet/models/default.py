@@ -70,6 +70,18 @@ class Latencies:
 _behaviour_cache: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations: {})
 
 
+def shared_behaviour(pod: Object) -> PodBehaviour:
+    """Parse a Pod's annotations. Other Pods and clusters share the result, so it must not be changed."""
+    annotations = pod["metadata"].get("annotations")
+    if not annotations:
+        return DEFAULT_BEHAVIOUR
+    cached = _behaviour_cache(annotations)
+    first_container = pod["spec"]["containers"][0]["name"]
+    if first_container not in cached:
+        cached[first_container] = behaviour_of(annotations, first_container)
+    return cached[first_container]
+
+
 @lru_cache(IMAGE_CACHE_SIZE)
 def _unlisted_image(seed: int, image: str) -> Image:
     stream = Stream(seed, f"kubelet/image/{image}")
@@ -99,15 +111,8 @@ class DefaultModel:
             mixin_post_init()
 
     def behaviour(self, pod: Object) -> PodBehaviour:
-        """Parse the Pod's annotations."""
-        annotations = pod["metadata"].get("annotations")
-        if not annotations:
-            return DEFAULT_BEHAVIOUR
-        cached = _behaviour_cache(annotations)
-        first_container = pod["spec"]["containers"][0]["name"]
-        if first_container not in cached:
-            cached[first_container] = behaviour_of(annotations, first_container)
-        return cached[first_container]
+        """Parse the Pod's annotations. The caller may change the result."""
+        return shared_behaviour(pod).copy()
 
     def sandbox_ns(self, stream: Stream) -> int:
         """Draw from ``latencies.sandbox_ns``."""
@@ -195,3 +200,12 @@ class DefaultModel:
             return Answer(False, "HTTP probe failed with statuscode: 503", None)
         ready_ns = started_ns + behaviour.ready_after_ns
         return Answer(True, "", None) if now_ns >= ready_ns else Answer(False, "HTTP probe failed with statuscode: 503", ready_ns)
+
+
+_ORIGINAL_METHODS = dict(vars(DefaultModel))  # taken now, since a user's test may patch the class
+
+
+def has_default_method(model: object, name: str) -> bool:
+    """Whether a model leaves a method as ``DefaultModel`` has it. Only then may a shortcut stand in for a call."""
+    method = getattr(model, name, None)
+    return method is None or getattr(method, "__func__", None) is _ORIGINAL_METHODS[name]

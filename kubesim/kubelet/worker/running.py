@@ -14,10 +14,11 @@ from copy import copy
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import HOUR
 from kubesim.kubelet import probing
-from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, ParsedContainerSpec, ParsedProbe
+from kubesim.kubelet.facts import APP, LIVENESS, PROBE_NAMES, SIDECAR, ParsedContainerSpec, ParsedProbe
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
 from kubesim.kubelet.models.contract import Answer
 from kubesim.kubelet.pod_state import (
+    BECOME_READY,
     EXIT,
     PROBE,
     READY,
@@ -149,7 +150,18 @@ def schedule_probe(worker: PodContext, call: Call) -> None:
     _, index, attempt, kind, time_ns = call
     # A terminating container may exit before its next probe, which must then not keep the cluster from being idle.
     priority = PRIORITY_BACKGROUND if worker.state.terminating else PRIORITY_NORMAL
-    worker.node.kernel.at(time_ns, _probe, worker, index, attempt, kind, priority=priority)
+    timer = worker.node.kernel.at(time_ns, _probe, worker, index, attempt, kind, priority=priority)
+    probes = worker.state.containers[index].probes
+    if probes and (probe := probes[kind]):
+        probe.timer = timer
+
+
+def suspend_probes(worker: PodContext, container: Container) -> None:
+    """Cancel the probes that wait for the time at which their result was to change. A REPROBE event then resumes them."""
+    for probe in container.probes or ():
+        if probe is not None and probe.confirmed_result is not None:  # until then, it runs in every period
+            worker.node.kernel.cancel(probe.timer)
+            probe.is_suspended = True
 
 
 def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
@@ -193,7 +205,18 @@ def _probe_again(worker: PodContext, container: Container, kind: int) -> None:
 def schedule_ready(worker: PodContext, call: Call) -> None:
     """Schedule a container to become ready at the time given in ``call``."""
     _, index, attempt, time_ns = call
-    worker.node.kernel.at(time_ns, _ready, worker, index, attempt)
+    worker.state.containers[index].ready_timer = worker.node.kernel.at(time_ns, _ready, worker, index, attempt)
+
+
+def reschedule_ready(worker: PodContext, container: Container) -> None:
+    """Apply a new ``ready-after`` to a running container without probes. Once it is ready, only a probe could change that."""
+    parsed, kernel = container.parsed, worker.node.kernel
+    if container.ready or parsed.has_probes or parsed.kind not in (APP, SIDECAR):
+        return
+    kernel.cancel(container.ready_timer)
+    delay_ns = worker.behaviour.of(parsed.name).ready_after_ns
+    if delay_ns is not None:
+        schedule_ready(worker, (BECOME_READY, parsed.index, container.attempt, max(container.started_ns + delay_ns, kernel.now_ns)))
 
 
 def _ready(worker: PodContext, index: int, attempt: int) -> None:

@@ -106,7 +106,7 @@ def _start_from(
         if error:
             results.append((index, time_ns, "", "", None, reason, error, time_ns + CONFIG_RETRY_NS))
         else:
-            ready_delay_ns = 0 if worker.behaviour.is_default else worker.behaviour.of(container.name).ready_after_ns
+            ready_delay_ns = 0  # ``_with_ready_delays`` sets it when the container has started
             results.append((index, time_ns, container_id, node.images.image_ref(image), ready_delay_ns, "", message, NO_RETRY_TIME))
         position += 1
     node.kernel.at(time_ns, _finish, worker, worker.sync_id, ip, results)
@@ -116,7 +116,7 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, indexes: tuple[int
     """Report the results so far, and continue starting containers at ``position``."""
     if sync_id == worker.sync_id and worker.node.alive:
         if results:
-            worker.handle((SYNC, False, ip, results, ""))  # not finished yet
+            worker.handle((SYNC, False, ip, _with_ready_delays(worker, results), ""))  # not finished yet
             _after_start(worker, results)
             if sync_id != worker.sync_id:
                 return
@@ -127,11 +127,22 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, indexes: tuple[int
 def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
     """Report the end of the start. ``try_fast_start`` is a shortcut past the state machine for the common case."""
     if sync_id == worker.sync_id and worker.node.alive:
+        if not worker.behaviour.is_default:
+            results = _with_ready_delays(worker, results)
         if try_fast_start(worker.state, ip, results):
             worker.queue_status()
         else:
             worker.handle((SYNC, True, ip, results, ""))  # finished, with no sandbox error
         _after_start(worker, results)
+
+
+def _with_ready_delays(worker: PodContext, results: list[StartResult]) -> list[StartResult]:
+    """Give each result its container's ``ready-after``, which may have changed while the image was pulled."""
+    containers = worker.state.parsed.containers
+    return [
+        (index, time_ns, container_id, image_id, worker.behaviour.of(containers[index].name).ready_after_ns, reason, message, retry_ns)
+        for index, time_ns, container_id, image_id, _, reason, message, retry_ns in results
+    ]
 
 
 def _config_error(worker: PodContext, container: Any, has_image: bool) -> tuple[str, str, int] | None:
@@ -203,7 +214,8 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         if worker.node.connected:
             worker.node.recorder.events(worker.pod, container.parsed.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
         keeps_running = container.parsed.restart == "Always"
-        is_unscripted = worker.behaviour.is_default and worker.node.kubelets.application is None
+        kubelets = worker.node.kubelets
+        is_unscripted = worker.behaviour.is_default and kubelets.has_default_run and kubelets.application is None
         # In the common case it runs forever, so there is nothing to schedule.
         if not (is_unscripted and keeps_running and container.parsed.kind != INIT and container.parsed.command is None):
             running.run_container(worker, index, container.attempt, time_ns, keeps_running)

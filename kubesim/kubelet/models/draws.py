@@ -1,0 +1,48 @@
+"""The random values that a Pod gets once, such as its ``ready-after``, and keeps while the distributions stay the same."""
+
+from kubesim.kernel.rng import Stream
+from kubesim.kubelet.models.contract import DRAWN_ONCE, ContainerBehaviour, PodBehaviour
+from kubesim.kubelet.models.distribution import Distribution
+from kubesim.kubelet.shell.environment import CONTAINER_LISTS
+from kubesim.types import Object
+
+DEFAULT = ""  # stands for ``PodBehaviour.default`` among the names of containers
+
+
+def has_distributions(behaviour: PodBehaviour) -> bool:
+    """Whether there is anything to draw for a Pod."""
+    for each in (behaviour.default, *behaviour.by_container.values()):
+        for field in DRAWN_ONCE:
+            if isinstance(getattr(each, field), Distribution):
+                return True
+    return False
+
+
+class Draws:
+    """The values that were drawn for one Pod."""
+
+    def __init__(self) -> None:
+        self._values: dict[tuple[str, str, Distribution], int] = {}  # by container, field and distribution
+
+    def sample(self, behaviour: PodBehaviour, pod: Object, stream: Stream) -> PodBehaviour:
+        """Return a copy of ``behaviour`` with a value for each distribution. Only those that are new to a container are drawn."""
+        # Containers without settings of their own are listed too, since an edit of any setting can give them some, or take them away.
+        containers = [each["name"] for group in CONTAINER_LISTS for each in pod["spec"].get(group) or ()]
+        wanted = [
+            (name, field, distribution)
+            for name in dict.fromkeys((DEFAULT, *containers, *behaviour.by_container))
+            for field in DRAWN_ONCE
+            if isinstance(distribution := getattr(behaviour.of(name), field), Distribution)
+        ]
+        partly_drawn = behaviour.copy()
+        for name, field, distribution in wanted:
+            if (value := self._values.get((name, field, distribution))) is not None:
+                setattr(_own(partly_drawn, name), field, value)
+        sampled = partly_drawn.sample(stream)
+        self._values = {(name, field, distribution): getattr(sampled.of(name), field) for name, field, distribution in wanted}
+        return sampled
+
+
+def _own(behaviour: PodBehaviour, name: str) -> ContainerBehaviour:
+    """Return the behaviour of a container, which it shares with no other."""
+    return behaviour.default if name == DEFAULT else behaviour.by_container.setdefault(name, behaviour.default.copy())
