@@ -67,6 +67,12 @@ class ClusterTarget:
         """The nodes that have a kubelet."""
         return self.kubelets.nodes.keys()
 
+    def stored(self, resource: str, known: Object) -> Object:
+        """Return the stored version of a Node or a Pod, or else ``known``."""
+        metadata = known["metadata"]
+        stored = self._control_plane.apiserver.peek(resource, metadata.get("namespace", ""), metadata["name"])
+        return stored if stored is not None and stored["metadata"]["uid"] == metadata.get("uid") else known
+
     def hosts(self) -> Sequence[str]:
         """The hosts of a highly available control plane."""
         return list(self._control_plane.hosts or ())

@@ -20,6 +20,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.network.links import NodeLinks
+from kubesim.types import Object
 
 Parameters = Mapping[str, Any]
 Begin = Callable[["Target", Parameters, Stream], Undo | None]
@@ -94,6 +95,9 @@ class Target(Protocol):
 
     def node_names(self) -> Collection[str]:
         """The names of the nodes that have a kubelet."""
+
+    def stored(self, resource: str, known: Object) -> Object:
+        """The stored version of one of the "nodes" or "pods". Its kubelet, which has ``known``, may not have seen its latest labels."""
 
     def hosts(self) -> Sequence[str]:
         """The names of the control plane's simulated machines. Empty unless the control plane has several hosts."""

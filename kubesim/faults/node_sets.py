@@ -12,6 +12,7 @@ from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
 from kubesim.faults.contract import Fault, Parameter, Parameters, Target, Undo, nodes, selector, text
 from kubesim.kubelet.node_agent import NodeAgent
+from kubesim.types import Object
 
 POWER_FAULTS = ("fail-node", "shutdown-node")
 
@@ -19,7 +20,7 @@ POWER_FAULTS = ("fail-node", "shutdown-node")
 def _read_zone(value: Any, target: Target) -> str:
     """Validate the ``zone`` parameter. The zone must have a node, or the cloud provider must offer nodes in it."""
     provider = target.provider()
-    known_zones = {zone_of(agent.node) for agent in target.kubelets.nodes.values()}
+    known_zones = {zone_of(target.stored("nodes", agent.node)) for agent in target.kubelets.nodes.values()}
     known_zones |= {zone for _, zone, _ in provider.offering_keys()} if provider else set()
     if text(value, target) not in known_zones:
         zones = ", ".join(sorted(known_zones - {""}))
@@ -59,7 +60,7 @@ def apply_to_nodes(kind: str, target: Target, parameters: Parameters, apply: Cal
     undos = [apply(agent) for agent in existing_agents(kind, target, names)]
 
     def apply_if_selected(agent: NodeAgent) -> None:
-        if _is_selected(agent, parameters):
+        if _is_selected(target.stored("nodes", agent.node), parameters):
             undos.append(apply(agent))
 
     def end() -> None:
@@ -86,6 +87,6 @@ def existing_agents(kind: str, target: Target, names: list[str]) -> list[NodeAge
     return [agents[name] for name in names if name in agents]
 
 
-def _is_selected(agent: NodeAgent, parameters: Parameters) -> bool:
-    in_zone = parameters["zone"] in (None, zone_of(agent.node))
-    return in_zone and (parameters["selector"] is None or parameters["selector"].matches(labels_of(agent.node)))
+def _is_selected(node: Object, parameters: Parameters) -> bool:
+    in_zone = parameters["zone"] in (None, zone_of(node))
+    return in_zone and (parameters["selector"] is None or parameters["selector"].matches(labels_of(node)))

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from kubesim.api import checker
-from kubesim.api.meta import labels_of
+from kubesim.api.meta import labels_of, name_of
 from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import parse
@@ -24,6 +24,7 @@ from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import DAY, MILLISECOND
 from kubesim.kubelet.node_agent import NodeAgent
+from kubesim.types import Object
 
 KIND = "random-failures"
 NODE, ZONE = "node", "zone"
@@ -95,7 +96,7 @@ def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     groups: set[str] = set()  # the zones or label values that have a unit already
 
     def add_unit(agent: NodeAgent) -> Undo:
-        name, selection = _unit_of(agent, group_by, parameters)
+        name, selection = _unit_of(target.stored("nodes", agent.node), group_by, parameters)
         if not name:
             target.warn(Problem(KIND, f"nodes without the label {group_by} do not fail"))
         if not name or name in groups:
@@ -113,13 +114,13 @@ def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return apply_to_nodes(KIND, target, parameters, add_unit)
 
 
-def _unit_of(agent: NodeAgent, group_by: str, parameters: Parameters) -> tuple[str, Parameters]:
+def _unit_of(node: Object, group_by: str, parameters: Parameters) -> tuple[str, Parameters]:
     """The name of the unit that a node belongs to, and the parameters that select the unit. The name is empty if there is none."""
     if group_by == NODE:
-        return agent.name, {"node": [agent.name]}
+        return name_of(node), {"node": [name_of(node)]}
     if group_by == ZONE:
-        return zone_of(agent.node), {"zone": zone_of(agent.node), "selector": parameters["selector"]}
-    value = labels_of(agent.node).get(group_by, "")
+        return zone_of(node), {"zone": zone_of(node), "selector": parameters["selector"]}
+    value = labels_of(node).get(group_by, "")
     terms = filter(None, [f"{group_by}={value}", str(parameters["selector"] or "")])
     return value, {"zone": parameters["zone"], "selector": parse(",".join(terms))}
 

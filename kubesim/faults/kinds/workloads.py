@@ -10,6 +10,7 @@ says when the Pod's containers exit.
 from collections.abc import Iterator
 from functools import partial
 
+from kubesim.api.meta import uid_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector
 from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, number, selector, text
@@ -37,11 +38,15 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return target.effects.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
 
 
-def _selected_workers(target: Target, parameters: Parameters) -> Iterator[PodWorker]:
+def _workers(target: Target) -> Iterator[PodWorker]:
     for agent in list(target.kubelets.nodes.values()):
-        for worker in list(agent.workers.values()):
-            if _is_selected(worker.pod, parameters):
-                yield worker
+        yield from list(agent.workers.values())
+
+
+def _selected_workers(target: Target, parameters: Parameters) -> Iterator[PodWorker]:
+    for worker in _workers(target):
+        if worker.namespace == parameters["namespace"] and _is_selected(target.stored("pods", worker.pod), parameters):
+            yield worker
 
 
 def _warn_if_no_match(kind: str, target: Target, parameters: Parameters) -> None:
@@ -76,12 +81,18 @@ def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
 
 
 def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> Undo:
-    """Make the selected containers exit now, and again after each restart, until the fault ends."""
+    """Make the selected containers exit now, and again after each restart, until the fault ends.
+
+    A Pod is selected once, when the fault begins or when the Pod arrives on its node. Later edits of its labels change nothing.
+    """
     crashes = CrashLoop(starts=COUNT_MAX, after_ns=parameters["after"], code=parameters["code"])
     name = parameters["container"]
+    selected = list(_selected_workers(target, parameters))
+    is_hit = {uid_of(worker.pod): False for worker in _workers(target)}  # by uid
+    is_hit |= {uid_of(worker.pod): True for worker in selected}
 
     def add_crashes(pod: Object, behaviour: PodBehaviour) -> PodBehaviour:
-        if not _is_selected(pod, parameters):
+        if not is_hit.setdefault(uid_of(pod), _is_selected(pod, parameters)):
             return behaviour
         changed = behaviour.copy()
         for container in pod["spec"]["containers"]:
@@ -95,15 +106,16 @@ def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> Undo:
         _warn_if_no_match("crash-loop", target, parameters)
     behaviour_overrides = target.kubelets.behaviour_overrides
     behaviour_overrides.append(add_crashes)
-    for worker in _selected_workers(target, parameters):
+    for worker in selected:
         worker.refresh_behaviour()
         for index in _running_indexes(worker, parameters):
             worker.end_container(index, parameters["code"])
 
     def end() -> None:
         behaviour_overrides.remove(add_crashes)
-        for worker in _selected_workers(target, parameters):
-            worker.refresh_behaviour()
+        for worker in _workers(target):
+            if is_hit.get(uid_of(worker.pod)) or is_hit.get(worker.uid):  # these differ for a static Pod, whose mirror has another uid
+                worker.refresh_behaviour()
 
     return end
 

@@ -18,6 +18,7 @@ from kubesim.faults.node_states import NodeStates
 from kubesim.results.attempts import State
 from kubesim.studies.replay.direct.nodes import DirectNodes
 from kubesim.studies.replay.trace_pods import TracePods
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.autoscaler.base import Autoscaler
@@ -61,6 +62,10 @@ class DirectTarget:
     def node_names(self) -> Collection[str]:
         """The names of the nodes."""
         return self.kubelets.nodes.keys()
+
+    def stored(self, resource: str, known: Object) -> Object:
+        """Return ``known``, since a ``DirectAgent`` reads the stored Node."""
+        return known
 
     def set_unschedulable(self, name: str, is_unschedulable: bool) -> bool:
         """Cordon or uncordon a node, and return whether that has changed it."""
