@@ -99,7 +99,7 @@ def resize(apiserver: ApiClient, wanted: Object, live: Object) -> Object:
         changes[key] = {name: size for name, size in given.get(key, {}).items() if status.get(key, {}).get(name) != size}
     if not any(changes.values()):
         return live
-    changes["allocatable"] = changes["capacity"] | changes["allocatable"]
+    changes["allocatable"] = changes["capacity"] | given.get("allocatable", {})  # as for a new Node, the capacity is only the default
     body = {"status": changes}
     options = {"patchType": "merge"}
     return apiserver.call(Request("patch", "nodes", "", live["metadata"]["name"], body, "status", options, user="kubelet"))
