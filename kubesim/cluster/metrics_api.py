@@ -1,7 +1,7 @@
 """The backend of ``metrics.k8s.io``, for ``kubectl top``. It reports the usage that the HPA reads.
 
-Over HTTP, it is reachable only while an APIService points to the ready Pods of a metrics server. ``Cluster.list`` and scheduler plugins
-need none.
+Over HTTP, it is reachable only while an APIService points to the ready Pods of a metrics server. ``Cluster.list``, reconcile functions
+and scheduler plugins need none.
 
 Upstream: kubernetes-sigs/metrics-server (pkg/api).
 """
@@ -13,7 +13,8 @@ from typing import Any, Protocol
 from kubesim.api import selectors
 from kubesim.api.errors import not_found
 from kubesim.api.meta import labels_of, name_of, phase_of
-from kubesim.api.resource_metrics import API_VERSION, GROUP, NODE_METRICS, node_metrics, pod_metrics, quantities
+from kubesim.api.plain import copy
+from kubesim.api.resource_metrics import API_VERSION, GROUP, NODE_METRICS, metrics_resource, node_metrics, pod_metrics, quantities
 from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.apiserver.selection import metadata_field_check
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
@@ -29,6 +30,9 @@ class ObjectSource(Protocol):
     """The part of an apiserver that the backend reads."""
 
     kernel: Kernel
+
+    def peek(self, resource: str, namespace: str, name: str) -> Object | None:
+        """One object of a resource."""
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource."""
@@ -59,18 +63,30 @@ class MetricsApi:
             raise no_such_method()
         return self.get_or_list(segments[0], namespace, segments[1] if len(segments) > 1 else "", request["query"])
 
+    def read(self, kind: str, namespace: str, name: str = "", label_selector: str = "") -> Object:
+        """Like ``get_or_list``, for a user's code: ``kind`` is a word such as "PodMetrics", and the result is a copy."""
+        plural, _, _ = metrics_resource(kind).partition(".")
+        return copy(self.get_or_list(plural, namespace if plural == "pods" else "", name, {"labelSelector": label_selector}))
+
     def get_or_list(self, plural: str, namespace: str, name: str, query: Mapping[str, str]) -> Object:
         """Return the sample of one of the "nodes" or "pods", or without a name a list of them. Raises ApiError 400 or 404."""
         matches = selectors.parse(query.get("labelSelector", "")).matches
         field_selector = "" if name else query.get("fieldSelector", "")
-        candidates = filter(metadata_field_check(field_selector), self._objects.peek_all(plural, namespace))
-        found = [obj for obj in candidates if matches(labels_of(obj)) and name in ("", obj["metadata"]["name"])]
+        candidates = filter(metadata_field_check(field_selector), self._named(plural, namespace, name))
+        found = [obj for obj in candidates if matches(labels_of(obj))]
         items = self._pod_metrics(found) if plural == "pods" else self._node_metrics(found, self.stored("pods"))
         if not name:
             return {"kind": f"{KINDS[plural]}List", "apiVersion": API_VERSION, "metadata": {}, "items": items}
         if not items:
             raise not_found(f"{KINDS[plural].lower()}.{GROUP}", f"{namespace}/{name}" if namespace else name)
         return items[0]
+
+    def _named(self, plural: str, namespace: str, name: str) -> list[Object]:
+        """Return the objects of this name, or all if it is empty."""
+        if name and namespace:  # a controller that gets each Pod's sample must not list all Pods each time
+            obj = self._objects.peek(plural, namespace, name)
+            return [] if obj is None else [obj]
+        return [obj for obj in self._objects.peek_all(plural, namespace) if name in ("", name_of(obj))]
 
     @property
     def listeners(self) -> list[Callable[[], object]]:

@@ -33,6 +33,15 @@ def _spellings(resource: Resource) -> list[str]:
 
 def resource_of(apiserver: ApiClient, word: str) -> Resource:
     """Return the resource called ``word``, ignoring case. Raises a ValueError that suggests similar kinds if there is none."""
+    found = find_resource(apiserver, word)
+    if found is None:
+        known = {resource.kind.kind for resource in apiserver.registry.by_name.values()}
+        raise ValueError(f"there is no kind called {word!r}; expected {_suggest_kinds(word, known)}")
+    return found
+
+
+def find_resource(apiserver: ApiClient, word: str) -> Resource | None:
+    """Return the resource called ``word``, ignoring case, or None."""
     registry = apiserver.registry
     found = registry.by_name.get(word) or _by_kind(registry.built_in).get(word)
     if found is not None:
@@ -44,8 +53,7 @@ def resource_of(apiserver: ApiClient, word: str) -> Resource:
     for resource in (*custom, *registry.aggregated_by_name.values()):
         if lowered in _spellings(resource):
             return resource
-    known = {resource.kind.kind for resource in apiserver.registry.by_name.values()}
-    raise ValueError(f"there is no kind called {word!r}; expected {_suggest_kinds(word, known)}")
+    return None
 
 
 def stored_name(apiserver: ApiClient, word: str) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Unpack
 from kubesim.api.plain import Interner, ListRecycler, copy
 from kubesim.api.resource_metrics import metrics_resource
 from kubesim.api.selectors import SelectorSource, as_text
+from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.apply import USER, Applier
 from kubesim.cluster.bundled_crds import DEFINITIONS
@@ -17,7 +18,7 @@ from kubesim.cluster.catch_up import CatchUp
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.journal import recorded
 from kubesim.cluster.metrics_api import MetricsApi
-from kubesim.cluster.names import resource_of
+from kubesim.cluster.names import find_resource, resource_of
 from kubesim.cluster.options import DeleteOptions
 from kubesim.cluster.selecting import Reader, stored_object, stored_objects
 from kubesim.cluster.stored_hooks import delete_last_runs
@@ -95,11 +96,8 @@ class ObjectsMixin:
 
     def get(self, kind: str, name: str, namespace: str = "default") -> Object:
         """Return a copy of an object. Raises ApiError 404."""
-        try:
-            resource = resource_of(self.parts.apiserver, kind)
-        except ValueError:
-            if not metrics_resource(kind):
-                raise
+        resource = self.__served_resource(kind)
+        if resource is None:
             return self.__read_metrics(kind, namespace, name, label_selector="")
         if self._can_read_store(resource.name):
             obj = stored_object(self._reader, resource, *self._intern([namespace, name]))
@@ -119,11 +117,8 @@ class ObjectsMixin:
         if isinstance(namespace, str) and not SELECTOR_CHARACTERS.isdisjoint(namespace):
             self._warn("list", f"{namespace!r} is read as a namespace; to select by labels, write selector={namespace!r}")
         label_selector = as_text(selector, label_selector)
-        try:
-            resource = resource_of(self.parts.apiserver, kind)
-        except ValueError:
-            if not metrics_resource(kind):
-                raise
+        resource = self.__served_resource(kind)
+        if resource is None:
             return self.__read_metrics(kind, namespace, "", label_selector)["items"]
         if self._can_read_store(resource.name):
             objects = stored_objects(self._reader, resource, *self._intern([namespace, label_selector]))
@@ -132,12 +127,17 @@ class ObjectsMixin:
         options = {"labelSelector": label_selector} if label_selector else {}
         return self._catch_up.watched(self._call("list", kind, namespace, options=options)["items"])
 
+    def __served_resource(self, kind: str) -> Resource | None:
+        """Return the resource of a kind, or None for NodeMetrics and PodMetrics without a metrics server. Raises ValueError."""
+        resource = find_resource(self.parts.apiserver, kind)
+        if resource is not None or metrics_resource(kind):
+            return resource
+        return resource_of(self.parts.apiserver, kind)  # raises the error that suggests other kinds
+
     def __read_metrics(self, kind: str, namespace: str, name: str, label_selector: str) -> Object:
         """Get or list NodeMetrics or PodMetrics in place of a metrics server."""
-        plural, _, _ = metrics_resource(kind).partition(".")
-        namespace, name, label_selector = self._intern([namespace if plural == "pods" else "", name, label_selector])
-        api = MetricsApi(self.parts.apiserver, self.parts.usage)
-        return copy(api.get_or_list(plural, namespace, name, {"labelSelector": label_selector}))
+        namespace, name, label_selector = self._intern([namespace, name, label_selector])
+        return MetricsApi(self.parts.apiserver, self.parts.usage).read(kind, namespace, name, label_selector)
 
     def _warn(self, method: str, message: str) -> None:
         """Warn of a call that may let a test pass wrongly. A passing test reads no ``warnings``, so Python gets the warning too."""

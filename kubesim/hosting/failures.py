@@ -154,6 +154,14 @@ class Failures:
         """Return how each streak began, unless it has always failed alike. The one with the latest failure is last."""
         return [each.beginning for each in self._streaks.values() if each.beginning and not self._is_over(each)]
 
+    def lasting_problem(self) -> Problem | None:
+        """Return one problem for all the streaks that last, or None. It describes the one with the latest failure."""
+        lasting = [each for each in self.problems() if each.code == FAILING]
+        if not lasting:
+            return None
+        others = f"; {len(lasting) - 1} more fail too" if len(lasting) > 1 else ""
+        return Problem(self._name, lasting[-1].message + others)
+
     def problems(self, is_excused: Callable[[str, str, str, bool], bool] = lambda *_: False) -> list[Problem]:
         """Return a problem for each streak, with the code ``FAILING`` or ``FAILED``. Its ``label`` is a short name of what fails.
 

@@ -5,6 +5,7 @@ from datetime import timedelta
 import pytest
 
 from kubesim import ApiError, Cluster, NotConverged
+from kubesim.testing import builders
 from tests.testing.controllers.kit import definition, ensure, for_site, make, site
 
 pytestmark = pytest.mark.slow
@@ -151,3 +152,33 @@ def test_convergence_awaits_a_requeue_after_any_transient_error(fault):
         cluster.inject(fault, verb="patch", resource="configmaps", times=40)
         cluster.add_controller("ConfigMap", reconcile)
         assert cluster.run_until_converged().get("ConfigMap", "one")["data"] == {"seen": "yes"}
+
+
+def test_a_reconcile_function_reads_the_metrics():
+    seen = []
+
+    def read(client, namespace, name):
+        (sample,) = client.list("PodMetrics", namespace, selector={"app": name})
+        assert client.get("PodMetrics", sample["metadata"]["name"], namespace) == sample
+        assert client.get("PodMetrics", "absent") is None
+        seen.append((sample["containers"][0]["usage"]["cpu"], client.get("NodeMetrics", "node-1")["usage"]["cpu"]))
+
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.deployment("web"), builders.pod("other"))
+    cluster.run_until_converged().set_demand("Deployment", "web", cpu=2)
+    cluster.add_controller("Deployment", read)
+    cluster.run_for("1s")
+    assert seen == [("2000000000n", "2000000000n")]
+
+
+@pytest.mark.parametrize(("field", "count"), [("readyReplica", 1), ("readyReplicas", 0)])
+def test_the_results_warn_once_of_a_controller_that_keeps_raising(field, count):
+    def read(client, namespace, name):
+        client.get("Deployment", name, namespace)["status"][field]
+
+    cluster = Cluster(nodes=1)
+    cluster.add_controller("Deployment", read, name="scaler")
+    cluster.apply(builders.deployment("web"), builders.deployment("api"))
+    texts = list(map(str, cluster.run_for("10m").results().warnings))
+    assert len(texts) == count
+    assert all("scaler" in each and "KeyError" in each and "1 more" in each for each in texts)

@@ -3,14 +3,16 @@
 from typing import Any, Unpack
 
 from kubesim.api import meta, selectors
-from kubesim.api.errors import bad_request
+from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.plain import Interner, ListRecycler, copy
+from kubesim.api.resource_metrics import metrics_resource
 from kubesim.api.selectors import SelectorSource
 from kubesim.apiserver.requests import Request
 from kubesim.client.selecting import selected
-from kubesim.cluster.names import resource_of
+from kubesim.cluster.metrics_api import MetricsApi
+from kubesim.cluster.names import find_resource, resource_of
 from kubesim.cluster.options import DeleteOptions
-from kubesim.hosting.cluster.connection import Connection
+from kubesim.hosting.cluster.connection import Connection, Crashed
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -19,6 +21,7 @@ class Client:
     """Reads from caches and writes to the apiserver, like controller-runtime's client.
 
     A cache may lag, even behind this client's own writes. Results are copies. A failed request raises ``ApiError``.
+    PodMetrics and NodeMetrics have no cache: they are measured at the call, as for ``Cluster.list``, and no fault of the API affects them.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -37,13 +40,18 @@ class Client:
 
     def get(self, kind: str, name: str, namespace: str = "default") -> Object | None:
         """The cached object, or None."""
+        if self._is_metrics(kind):
+            return self._get_sample(kind, name, namespace)
         resource, namespace = self._resolve(kind, namespace)
         return copy(self._connection.informer(resource).objects.get(meta.key(namespace, name)))
 
     def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
         """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
-        resource, namespace = self._resolve(kind, namespace)
         selector_text = selectors.as_text(selector, label_selector)
+        if self._is_metrics(kind):
+            samples: list[Object] = self._metrics_api().read(kind, namespace or "", label_selector=selector_text)["items"]
+            return samples
+        resource, namespace = self._resolve(kind, namespace)
         parsed = selectors.parse(selector_text)
         objects = selected(self._connection.informer(resource), namespace, parsed)
         return self._recycler.copies([objects[key] for key in sorted(objects)], resource, namespace, selector_text)
@@ -72,6 +80,25 @@ class Client:
         """Delete an object as ``Cluster.delete`` does; ``preconditions={"uid": ...}`` protects a successor of the same name."""
         fields = {"propagationPolicy": "Background", **options}
         self._connection.call(Request("delete", *self._resolve(kind, namespace), name, options=fields))
+
+    def _is_metrics(self, kind: str) -> bool:
+        """Whether a kind is NodeMetrics or PodMetrics, and not a custom resource of that name."""
+        name = metrics_resource(kind)
+        if not name:
+            return False
+        served = find_resource(self._apiserver, kind)
+        return served is None or served.name == name
+
+    def _metrics_api(self) -> MetricsApi:
+        if self._connection.is_closed:
+            raise Crashed
+        return MetricsApi(self._apiserver, self._connection.plane.usage)
+
+    def _get_sample(self, kind: str, name: str, namespace: str) -> Object | None:
+        try:
+            return self._metrics_api().read(kind, namespace or "", name) if name else None
+        except ApiError:  # the only error of a get is 404
+            return None
 
     def _resolve(self, kind: str, namespace: str) -> tuple[str, str]:
         """Return the resource name of a kind, and the namespace to use, which is empty for a cluster-scoped kind."""
