@@ -10,6 +10,7 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import MetricUnavail
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Sample
 from kubesim.kernel.time import HOUR, MINUTE, format_time
 from kubesim.selftest.lab import workload
+from kubesim.testing import builders
 
 Object = dict[str, Any]
 USAGE = "kubesim.dev/usage-cpu"
@@ -147,3 +148,13 @@ def test_a_metric_of_one_container_beside_one_of_memory() -> None:
     assert memory["resource"]["current"] == {"averageValue": "64Mi"}
     told = [event["message"] for event in cluster.list("Event") if event["reason"] == "SuccessfulRescale"]
     assert told == ["New size: 3; reason: cpu container resource utilization (percentage of request) above target"]
+
+
+def test_a_scale_up_overwrites_the_earlier_ones_that_only_the_scale_down_policy_needs():
+    """Kubernetes 1.34.3 went 1, 5, 10, 20, 9. It has kept only the last scale-up, so the policy's period seems to start at 10."""
+    metric = {"type": "External", "external": {"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "1"}}}
+    down = {"stabilizationWindowSeconds": 0, "policies": [{"type": "Pods", "value": 1, "periodSeconds": 600}]}
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.deployment("web", 1), builders.autoscaler("web", 30, metrics=[metric], behavior={"scaleDown": down}))
+    cluster.set_demand("Deployment", "web", metrics={"queue": [(0, 20), (80, 1)]})
+    assert cluster.run_for("150s").get("Deployment", "web")["spec"]["replicas"] == 9

@@ -6,10 +6,10 @@ Without ``spec.behavior``, the highest recommendation of the last five minutes a
 Upstream: pkg/controller/podautoscaler/horizontal.go (normalizeDesiredReplicas, normalizeDesiredReplicasWithBehaviors).
 """
 
+from dataclasses import dataclass
 from math import ceil
 
 from kubesim.api import quantity
-from kubesim.api.kinds.horizontalpodautoscaler import PERIOD_SECONDS_MAX
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -43,6 +43,13 @@ def _rules(spec: Object, direction: str) -> Object:
     return (spec.get("behavior") or {}).get(direction) or {}
 
 
+@dataclass(slots=True)
+class _ScaleEvent:
+    time_ns: int
+    change: int  # in replicas; negative for a scale-down
+    is_outdated: bool = False  # the next event of its direction may take its place
+
+
 class History:
     """An HPA's recent recommendations and scale events. The initial replica count is its first recommendation."""
 
@@ -52,7 +59,7 @@ class History:
         self.now_ns = now_ns  # time of the last evaluation
         self._recommendations = [(now_ns, current)]  # (time, replicas) of each recommendation
         self._has_recommendation = False  # whether the last evaluation made a recommendation
-        self._scale_events: list[tuple[int, int]] = []  # (time, change in replicas) of each scale event
+        self._scale_events: dict[str, list[_ScaleEvent]] = {UP: [], DOWN: []}
 
     def begin_evaluation(self, now_ns: int) -> None:
         """Start an evaluation.
@@ -64,9 +71,25 @@ class History:
             self._recommendations[-1] = (now_ns - PERIOD_NS, self._recommendations[-1][1])
         self.now_ns, self._has_recommendation = now_ns, False
 
-    def record_scale_event(self, change: int) -> None:
-        """Record a scale event of ``change`` replicas."""
-        self._scale_events = [*self._recent_scale_events(PERIOD_SECONDS_MAX), (self.now_ns, change)]
+    def record_scale_event(self, spec: Object, change: int) -> None:
+        """Record a scale event of ``change`` replicas (storeScaleEvent).
+
+        It overwrites the last stored event of its direction that this direction's policies no longer need. As upstream, that event is
+        lost even if a longer policy of the other direction would still count it.
+        """
+        if not spec.get("behavior"):
+            return
+        direction = UP if change > 0 else DOWN
+        events = self._scale_events[direction]
+        longest_ns = max((each["periodSeconds"] for each in _rules(spec, direction).get("policies", ())), default=0) * SECOND
+        for event in events:
+            # A real sync comes slightly more than a period after the last one, so an event of exactly that age is outdated.
+            event.is_outdated |= event.time_ns <= self.now_ns - longest_ns
+        outdated = [index for index, event in enumerate(events) if event.is_outdated]
+        if outdated:
+            events[outdated[-1]] = _ScaleEvent(self.now_ns, change)
+        else:
+            events.append(_ScaleEvent(self.now_ns, change))
 
     def stabilize(self, spec: Object, current: int, proposed: int) -> tuple[int, str]:
         """Record a recommendation. Return the stabilized count and the reason for the AbleToScale condition."""
@@ -103,7 +126,7 @@ class History:
     def has_recent_scale_events(self, spec: Object) -> bool:
         """Whether a scale event is still within a policy's period, so that the limit will change with time."""
         policies = [policy for direction in (UP, DOWN) for policy in _rules(spec, direction).get("policies", ())]
-        return any(self._recent_scale_events(policy["periodSeconds"]) for policy in policies)
+        return any(self._recent_changes(policy["periodSeconds"]) for policy in policies)
 
     def _rate_limit(self, rules: Object, current: int, sign: int) -> int:
         """Return the furthest replica count that one direction's policies allow now. ``sign`` is 1 for up and -1 for down."""
@@ -118,12 +141,13 @@ class History:
         A Pods policy adds or subtracts its value. A Percent policy multiplies by (1 ± value / 100) in float64 and rounds away from the
         start.
         """
-        start = current - sum(change for _, change in self._recent_scale_events(policy["periodSeconds"]))
+        start = current - sum(self._recent_changes(policy["periodSeconds"]))
         step: int = sign * policy["value"]
         if policy["type"] == "Pods":
             return start + step
         return ceil(start * (1 + step / 100)) if sign > 0 else int(start * (1 + step / 100))
 
-    def _recent_scale_events(self, seconds: int) -> list[tuple[int, int]]:
-        """Return the (time, value) entries of the last ``seconds``."""
-        return [entry for entry in self._scale_events if entry[0] > self.now_ns - seconds * SECOND]
+    def _recent_changes(self, seconds: int) -> list[int]:
+        """Return the changes in replicas of the stored events of the last ``seconds``, in both directions."""
+        start_ns = self.now_ns - seconds * SECOND
+        return [event.change for events in self._scale_events.values() for event in events if event.time_ns > start_ns]

@@ -299,7 +299,7 @@ class Evaluation:
             if self.controller.scales_to_zero:
                 self.put_condition("ScaledToZero", *(NOT_SCALED_TO_ZERO if desired else SCALED_TO_ZERO))
             self.status["lastScaleTime"] = format_time(self.now_ns)
-            self.history.record_scale_event(desired - current)
+            self.history.record_scale_event(self.spec, desired - current)
             event = RecordEvent(self.autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {reason}")
             return [event, *self.status_update()]
 
