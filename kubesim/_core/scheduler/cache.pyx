@@ -133,8 +133,14 @@ cdef class Cache:
         """Replace a Pod's state. Its requests are accounted again only if its node or its parsed spec (``facts``) changed."""
         if cached.facts is new.facts and cached.node_name == new.node_name:
             return self.set_object(cached, new.obj)
+        cdef list uids = list(self.table.pods[cached.row]) if cached.row >= 0 and cached.node_name == new.node_name else []
         self.remove_from_node(cached)
-        return self.add_to_node(new)
+        self.add_to_node(new)
+        # The order of a node's Pods decides between equal victims of a preemption, so an edit such as a resize must not change it.
+        for uid in uids:
+            pods = self.table.pods[new.row]
+            pods[uid] = pods.pop(uid)
+        return 0
 
     def check(self):
         """Verify that the table holds exactly the known Pods, each on its node. Raises AssertionError."""
