@@ -109,6 +109,13 @@ class Autoscaler(AutoscalerBase, ABC):
         """Handle a spot interruption: the cloud terminates the node after ``notice_ns``."""
         self.kernel.after(notice_ns, self._reclaim, node)
 
+    def saved_timers(self) -> Object:
+        """Return the times, as JSON, from which a loaded cluster goes on. Without any, its timers start anew."""
+        return {}
+
+    def restore_timers(self, timers: Object) -> None:
+        """Go on from the ``saved_timers`` of a saved cluster."""
+
     def _reclaim(self, node: Node) -> None:
         if self.view.nodes.get(node.name) is node and node.name not in self.fleet.deleted:
             self.fleet.terminate(node, INTERRUPTED, is_voluntary=False)  # not the autoscaler's own decision
@@ -126,7 +133,21 @@ class Autoscaler(AutoscalerBase, ABC):
             self.fleet.adopt(node, self.cloud.offering_of(obj))
             self.view.columns.group_N[node.row] = self.group_of(node)
             self.history.restart()  # the cluster was changed from outside, so restart the detection of endless scaling loops
+        else:
+            try:
+                self.fleet.follow_price(node)
+            except ValueError as error:
+                self.warn(f"{error}. The node keeps its last price")
         self.changed()
+
+    def bound_pod_edited(self, pod: Pod, node: Node) -> None:
+        """Handle a new spec or new metadata of a Pod on a node.
+
+        As upstream, this does not restart ``consolidateAfter``. Only a Pod that is bound, begins to terminate or ends does that.
+        """
+        changed_ns = self.view.columns.changed_ns_N.item(node.row)
+        self.pod_changed(pod, node.name)
+        self.view.columns.changed_ns_N[node.row] = changed_ns
 
     def node_removed(self, name: str) -> None:
         """Handle a deleted Node."""

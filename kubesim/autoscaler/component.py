@@ -11,7 +11,7 @@ from typing import Any
 
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_of, name_of, namespace_of, uid_of
+from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.api.node_labels import finalizer_removal_patch
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
 from kubesim.api.problems import Problem
@@ -149,11 +149,13 @@ def start_autoscaler(
     plugins: Iterable[type[Plugin]],
     absent_owners: Container[str] = (),
     metrics: MetricsSource | None = None,
+    timers: Object | None = None,
 ) -> Autoscaler:
     """Start an autoscaler in a running cluster. Raise ValueError for an invalid pool.
 
     ``objects`` lists the cluster's objects, from which new nodes are modelled. ``absent_owners`` has the uids of the controllers that are
-    missing from a loaded cluster dump. ``metrics`` measures the usage for the plugins that watch it.
+    missing from a loaded cluster dump. ``metrics`` measures the usage for the plugins that watch it. ``timers`` are those of a saved
+    cluster.
     """
     environment = ApiEnvironment(link, kubelets, settings.name)
     autoscaler = settings.make(settings.cloud(objects, warnings), environment, warnings, scheduler, plugins)
@@ -179,6 +181,8 @@ def start_autoscaler(
                 partial(_on_priorities, autoscaler)
             )
     factory.start()
+    if timers:
+        factory.when_synced(partial(autoscaler.restore_timers, timers))
     return autoscaler
 
 
@@ -212,12 +216,22 @@ def _on_pod(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> N
     if new is None or is_terminal(new):
         return
     state = state_of(new)  # (node name, is unschedulable, nominated node name)
-    if any(state):
-        known = autoscaler.view.pods.get(uid_of(new))
-        if known is not None and _has_same_spec_and_metadata(known.obj, new) and state_of(known.obj) == state:
-            known.info.obj = new  # nothing that affects autoscaling has changed, so only replace the record's API object
-        else:
-            autoscaler.pod_changed(autoscaler.view.make_pod(new, autoscaler.kernel.now_ns), *state)
+    if not any(state):
+        return
+    known = autoscaler.view.pods.get(uid_of(new))
+    if known is not None and _has_same_spec_and_metadata(known.obj, new) and state_of(known.obj) == state:
+        known.info.obj = new  # nothing that affects autoscaling has changed, so only replace the record's API object
+        return
+    pod = autoscaler.view.make_pod(new, autoscaler.kernel.now_ns)
+    if known is not None and known.node is not None and _stays_bound(known.obj, new):
+        autoscaler.bound_pod_edited(pod, known.node)
+    else:
+        autoscaler.pod_changed(pod, *state)
+
+
+def _stays_bound(old: Object, new: Object) -> bool:
+    """Whether a Pod was bound before, and has not just begun to terminate."""
+    return bool(old["spec"].get("nodeName")) and is_terminating(old) == is_terminating(new)
 
 
 def _has_same_spec_and_metadata(old: Object, new: Object) -> bool:

@@ -3,11 +3,11 @@
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
-from kubesim.api.meta import labels_of, name_of, namespace_of
+from kubesim.api.meta import generation_of, labels_of, name_of, namespace_of, without_keys
 from kubesim.api.node_template import MIRROR, NodeTemplate
 from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.records import Pod
-from kubesim.controllers.daemonset.template import Template
+from kubesim.controllers.daemonset.template import TEMPLATE_GENERATION_LABEL, Template
 from kubesim.types import Object
 
 
@@ -21,7 +21,7 @@ class TemplateWithDaemons(NodeTemplate):
 class Daemons:
     """The DaemonSets of a cluster. ``version`` increases whenever the result of ``on`` may have changed.
 
-    A DaemonSet is represented by one of its real Pods once there is one, since admission may have added requests.
+    A DaemonSet is represented by the newest real Pod of its present template once there is one, since admission may have added requests.
     ``make_pod`` parses a Pod object into the autoscaler's ``Pod`` record.
     """
 
@@ -29,7 +29,8 @@ class Daemons:
         self._make_pod = make_pod
         # (namespace, name) of a DaemonSet -> (its Pod template, its parsed node constraints, a Pod made from the template)
         self._daemon_sets: dict[tuple[str, str], tuple[Object, Template, Pod]] = {}
-        self._real_pods: dict[tuple[str, str], Pod] = {}  # (namespace, name) of a DaemonSet -> one of its real Pods
+        # (namespace, name) of a DaemonSet -> the newest real Pod of each generation of its template. A Pod may arrive before its template.
+        self._real_pods: dict[tuple[str, str], dict[str, Pod]] = {}
         self._static_pods: dict[Hashable, tuple[Object, Pod]] = {}  # keyed by id(manifest); the value keeps the manifest alive
         self.version = 0
 
@@ -45,7 +46,8 @@ class Daemons:
         metadata = {"namespace": namespace, "name": name, "labels": labels, "ownerReferences": [owner]}
         spec = {**pod_template["spec"], "containers": list(map(_with_requests, pod_template["spec"]["containers"]))}
         if key in self._daemon_sets:
-            self._real_pods.pop(key, None)
+            _, former, _ = self._daemon_sets[key]
+            self._real_pods[key] = without_keys(self._real_pods.get(key, {}), former.generation or "", "")
         constraints = Template(daemon_set, hash_="")  # the revision hash does not affect on which nodes its Pods run
         self._daemon_sets[key] = (pod_template, constraints, self._make_pod({"metadata": metadata, "spec": spec}))
         self.version += 1
@@ -58,15 +60,25 @@ class Daemons:
         self.version += 1
 
     def observe_pod(self, pod: Pod) -> None:
-        """Record a real Pod as the representative of its DaemonSet, unless there is one already."""
+        """Record a real Pod of a DaemonSet, unless it has been edited since its creation, as by a resize. The next one would not be."""
         key = (pod.info.namespace, pod.owner[1])  # the owner's name
-        if key not in self._real_pods:
-            self._real_pods[key] = pod
-            if key in self._daemon_sets:
-                _, _, template_pod = self._daemon_sets[key]
-                # ``facts`` is the parsed spec, and ``requests.real`` has the requests without the defaults that scoring assumes.
-                if template_pod.facts.requests.real != pod.facts.requests.real:
-                    self.version += 1
+        generation = pod.info.labels.get(TEMPLATE_GENERATION_LABEL, "")
+        by_generation = self._real_pods.setdefault(key, {})
+        is_newest = generation not in by_generation or pod.created_ns > by_generation[generation].created_ns
+        if not is_newest or generation_of(pod.obj) > 1:
+            return
+        before = self._representative(key) if key in self._daemon_sets else None
+        by_generation[generation] = pod
+        # ``facts`` is the parsed spec, and ``requests.real`` has the requests without the defaults that scoring assumes.
+        if before is not None and before.facts.requests.real != self._representative(key).facts.requests.real:
+            self.version += 1
+
+    def _representative(self, key: tuple[str, str]) -> Pod:
+        """Return the Pod that is most like the one that a DaemonSet would create now."""
+        _, constraints, template_pod = self._daemon_sets[key]
+        by_generation = self._real_pods.get(key, {})
+        unlabelled = by_generation.get("")  # a shortened dump may lack the generation
+        return by_generation.get(constraints.generation or "") or unlabelled or template_pod
 
     def on(self, template: NodeTemplate) -> list[Pod]:
         """Return the DaemonSet Pods and static Pods that a new node of this template would run."""
@@ -74,10 +86,10 @@ class Daemons:
             return list(template.daemons)
         node = template.named("")  # a Node object from the template; it has no name yet
         pods = []
-        for key, (_, constraints, template_pod) in self._daemon_sets.items():
+        for key, (_, constraints, _) in self._daemon_sets.items():
             should_run, _should_keep_running = constraints.fits(node)
             if should_run:
-                pods.append(self._real_pods.get(key, template_pod))
+                pods.append(self._representative(key))
         return pods + list(map(self._static_pod, template.static_pods))
 
     def free_resources_on(self, template: NodeTemplate) -> dict[str, int]:

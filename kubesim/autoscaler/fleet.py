@@ -65,23 +65,36 @@ class Fleet:
 
     def adopt(self, node: Node, offering: Offering | None) -> None:
         """Start tracking a node that was just added to the view."""
-        price = price_of(node.obj)
-        if price is None and offering is not None and self.cloud.has_prices:
-            price = offering.price
         node.offering = offering
+        price = self._price_of(node)
         self.version += 1
         for listener in self.on_change:
             listener(node, True)
         self.sizes[offering.pool.name if offering else ""] += 1
-        if offering and (price is None or not self.cloud.has_prices):
-            self.view.columns.price_N[node.row] = offering.price
-        else:
-            self.view.columns.price_N[node.row] = price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
         self.view.columns.type_N[node.row] = self.pool_indexes[offering.pool.name] if offering else -1  # -1: in no pool
         # The autoscaler's timers for the node start now, even if the node was loaded from a cluster dump.
         self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
+        self._set_price(node, price)
+
+    def follow_price(self, node: Node) -> None:
+        """Read the price of a node again, since its annotation may have changed. Raises ValueError for an invalid one."""
+        self._set_price(node, self._price_of(node))
+
+    def _price_of(self, node: Node) -> float | None:
+        """Return the price in a node's annotation, or else that of its offering. None means that it is unknown."""
+        price = price_of(node.obj)
+        if price is None and node.offering is not None and self.cloud.has_prices:
+            return node.offering.price
+        return price
+
+    def _set_price(self, node: Node, price: float | None) -> None:
+        self._lifetimes[node.name].present_price = price
+        if node.offering and not self.cloud.has_prices:  # the offerings have made-up prices, which a real one cannot be compared with
+            self.view.columns.price_N[node.row] = node.offering.price
+        else:
+            self.view.columns.price_N[node.row] = price or 0
 
     def forget(self, node: Node) -> None:
         """Stop tracking a node that no longer exists, and remove it from the view."""
@@ -100,7 +113,7 @@ class Fleet:
 
     def _make_change(self, action: str, name: str, offering: Offering | None, reason: str, pod_count: int) -> Change:
         location = (offering.pool.name, offering.zone, offering.capacity_type) if offering else ("", "", "")
-        return Change(self.kernel.now_ns, action, name, *location, self._lifetimes[name].price if name else None, reason, pod_count)
+        return Change(self.kernel.now_ns, action, name, *location, self._lifetimes[name].present_price if name else None, reason, pod_count)
 
     # ---- launching -----------------------------------------------------------------------------------------------------------
 

@@ -40,13 +40,15 @@ class Change(NamedTuple):
 class Lifetime:
     """The period in which a machine was paid for: from its launch, before its Node existed, until its removal.
 
-    ``starting`` is the predicted Node object of a launched machine, and None for a node that the autoscaler did not launch.
+    ``starting`` is the predicted Node object of a launched machine, and None for a node that the autoscaler did not launch. ``price`` is
+    the price at the start, and ``present_price`` follows the Node's annotation.
     """
 
     start_ns: int
     price: float | None
     end_ns: int | None = None
     starting: Object | None = None
+    present_price: float | None = None
 
 
 class History:

@@ -3,12 +3,12 @@
 The data comes from the autoscaler's history, which has a ``Lifetime`` for each node and a ``Change`` for each launch or removal.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from kubesim.api.meta import namespace_of
 from kubesim.autoscaler.base import Autoscaler
-from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, Lifetime
+from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change
 from kubesim.autoscaler.records import Pod
 from kubesim.kernel.time import SECOND
 from kubesim.report import Report, Section
@@ -37,7 +37,9 @@ def summarize(autoscaler: Autoscaler) -> Object:
     # The nodes at the start and now. ``starting`` is None for a node that the autoscaler did not launch.
     before = [each for each in history.lifetimes.values() if each.start_ns <= autoscaler.start_ns and each.starting is None]
     after = {name: each for name, each in history.lifetimes.items() if each.end_ns is None}
-    cost_before, cost_after = _cost_per_hour(before), _cost_per_hour(after.values())
+    prices = {name: each.present_price for name, each in after.items()}
+    cost_before = _cost_per_hour([each.price for each in before])
+    cost_after = _cost_per_hour(prices.values())
     keep_reasons = {name: autoscaler.keep_reason_of(name) for name in sorted(after)}
     return {
         "name": autoscaler.name,
@@ -50,7 +52,12 @@ def summarize(autoscaler: Autoscaler) -> Object:
         **history.metrics(),
         "changes": [as_dict(change, autoscaler.start_ns) for change in history.changes],
         "stays": {
-            name: {"reason": keep_reason.reason, "message": keep_reason.message, "setting": keep_reason.setting, "price": after[name].price}
+            name: {
+                "reason": keep_reason.reason,
+                "message": keep_reason.message,
+                "setting": keep_reason.setting,
+                "price": prices[name],
+            }
             for name, keep_reason in keep_reasons.items()
         },
         "pending": _pending_explanations(autoscaler),
@@ -61,7 +68,7 @@ def summarize(autoscaler: Autoscaler) -> Object:
 def outcome(autoscaler: Autoscaler) -> dict[str, float | None]:
     """Return the totals of a run that may depend on its seed."""
     metrics = autoscaler.history.metrics()
-    after = [each for each in autoscaler.history.lifetimes.values() if each.end_ns is None]
+    after = [each.present_price for each in autoscaler.history.lifetimes.values() if each.end_ns is None]
     counts = {name: metrics[name] for name in ("nodes_launched", "nodes_removed", "autoscaler_evictions")}
     return counts | {"nodes_after": len(after), "pods_pending": len(autoscaler.view.pending), "cost_per_hour_after": _cost_per_hour(after)}
 
@@ -88,9 +95,8 @@ def as_dict(change: Change, start_ns: int) -> Object:
     return {"seconds": (fields.pop("time_ns") - start_ns) / SECOND, **fields}
 
 
-def _cost_per_hour(lifetimes: Iterable[Lifetime]) -> float | None:
+def _cost_per_hour(prices: Collection[float | None]) -> float | None:
     """Return the sum of the known prices, or None if there are nodes and none of them has a price."""
-    prices = [each.price for each in lifetimes]
     return None if prices and set(prices) == {None} else round(sum(filter(None, prices)), 9)
 
 

@@ -52,6 +52,7 @@ class Snapshot:
         external_admission: The dump's webhook configurations and policy bindings, which are not among ``objects``.
         down_nodes: Nodes whose kubelet does not run.
         simulated_pressure: In a saved dump, the pressure conditions that arose in the simulation, by node. Unlike dumped ones, they end.
+        autoscaler_timers: In a saved cluster with Karpenter, the times from which it counts, as for each node's ``consolidateAfter``.
         service_cidr: The range of Service addresses.
         revision: The store's revision in a saved cluster; 0 for a dump, whose objects are renumbered.
         options: A saved cluster's ``ClusterConfig`` fields.
@@ -78,6 +79,7 @@ class Snapshot:
     release: Release = DEFAULT_RELEASE
     simulated_pressure: dict[str, list[str]] = field(default_factory=dict)
     _derived: dict[object, Any] = field(default_factory=dict, init=False)
+    autoscaler_timers: Object = field(default_factory=dict)
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Also read the pickles of earlier releases. What those had derived may have another form, and is computed again."""

@@ -8,7 +8,7 @@ must be able to read every earlier format. The header of format 1 has these fiel
 - ``warnings``: to be repeated when the file is loaded.
 - Of a saved cluster: the ``count`` of its objects, and the attributes of ``Snapshot`` under their own names, such as ``now_ns``,
   ``revision``, ``options``, ``down_nodes`` and ``held``. Older files lack ``external_admission`` and ``release``, and
-  ``simulated_pressure`` is left out if it is empty.
+  ``simulated_pressure`` and ``autoscaler_timers`` are left out if they are empty.
 """
 
 import gzip
@@ -45,6 +45,8 @@ def write_cluster(path: str | Path, snapshot: Snapshot) -> None:
     header["external_admission"] = snapshot.external_admission
     if snapshot.simulated_pressure:
         header["simulated_pressure"] = snapshot.simulated_pressure
+    if snapshot.autoscaler_timers:
+        header["autoscaler_timers"] = snapshot.autoscaler_timers
     write_list(path, objects, header)
 
 
@@ -98,6 +100,7 @@ def _read_cluster(snapshot: Snapshot, header: Object) -> None:
         setattr(snapshot, name, set(header[name]))
     snapshot.external_admission = header.get("external_admission", [])  # earlier releases did not write it
     snapshot.simulated_pressure = header.get("simulated_pressure", {})
+    snapshot.autoscaler_timers = header.get("autoscaler_timers", {})
     if release := header.get("release"):  # up to 0.6.0, every cluster had the default one
         without_gates = Release(**release | {"gates": ()})
         snapshot.release = without_gates.with_gates(dict(release["gates"]))  # JSON has turned their tuples into lists

@@ -264,6 +264,14 @@ class Karpenter(Autoscaler):
         if self.view.phase(node) != DELETING and self.view.columns.group_N[node.row] >= 0:
             self.disruption.force(node, INTERRUPTED)
 
+    def saved_timers(self) -> Object:
+        """Return the timers of consolidation."""
+        return self.disruption.saved_timers()
+
+    def restore_timers(self, timers: Object) -> None:
+        """Let consolidation go on from saved timers."""
+        self.disruption.restore_timers(timers)
+
     def managed_keep_reason(self, node: Node) -> KeepReason:
         """Return why a node that belongs to a NodePool has not been removed."""
         return self.disruption.keep_reason_of(node)

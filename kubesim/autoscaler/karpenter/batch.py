@@ -89,7 +89,7 @@ class Batch:
         ``search_of(pod)`` gives the existing nodes to try. ``should_abort(claims)`` can return True to stop early.
         """
         waiting = sorted(self._pods, key=attrgetter("order"))  # the largest first, then the oldest
-        has_no_extra_rules = self.topology is None and not self.supply.soft_taints
+        has_no_extra_rules = self.topology is None and not self.supply.soft_taints and not self._relaxations.waives_rules
         while waiting:
             self.failed = []
             for pod in waiting:

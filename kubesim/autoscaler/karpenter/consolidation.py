@@ -16,6 +16,7 @@ Upstream: pkg/controllers/disruption.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain, islice, zip_longest
 from typing import Any, NamedTuple
 
@@ -25,8 +26,10 @@ from kubesim._core.autoscaler.removal_precheck import RemovalPrecheck
 from kubesim._core.autoscaler.search import Search
 from kubesim.autoscaler.drain_rules import KeepReason, disruption_blocker, node_blocker
 from kubesim.autoscaler.karpenter.batch import Batch
+from kubesim.autoscaler.karpenter.causes import blamed_rules
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, UNDERUTILIZED, WHEN_EMPTY
+from kubesim.autoscaler.karpenter.preferences import Relaxations
 from kubesim.autoscaler.karpenter.reasons import cheapest_excluded, why_failed
 from kubesim.autoscaler.karpenter.screen import make_precheck
 from kubesim.autoscaler.karpenter.state import State
@@ -277,18 +280,34 @@ class Consolidation:
             return outcome
         claim = outcome.replacement
         cheaper = cheapest_excluded(claim, price) if claim and explains else None  # a cheaper offering that a setting rules out
-        keep_reason = self._restrict_to_cheaper(claim, nodes) if claim else None
-        if not keep_reason:
-            keep_reason = self._balance_blocker(outcome)
+        keep_reason = self._price_blocker(outcome)
         if keep_reason and cheaper and not keep_reason.setting:
             return keep_reason._replace(setting=f"{cheaper.setting}, which rules out {cheaper.offering}")
         return keep_reason or outcome
 
-    def _simulate(self, nodes: Sequence[Node], should_abort: Callable[[list[Claim]], bool] | None) -> Command | KeepReason:
+    def explain(self, node: Node) -> Command | KeepReason:
+        """Like ``consolidate`` for one node, in detail. If no setting of Karpenter keeps the node, look for a rule of its Pods."""
+        outcome = self.consolidate([node], explains=True)
+        if isinstance(outcome, Command) or outcome.setting:
+            return outcome
+        return outcome._replace(setting=blamed_rules(node, self._state.relaxations, partial(self._could_go, node)))
+
+    def _could_go(self, node: Node, relaxations: Relaxations) -> bool:
+        outcome = self._simulate([node], lambda claims: len(claims) > 1, relaxations)
+        return isinstance(outcome, Command) and self._price_blocker(outcome) is None
+
+    def _price_blocker(self, command: Command) -> KeepReason | None:
+        """Return why a command would save too little, or None. Its replacement is narrowed to the cheaper instance types."""
+        keep_reason = self._restrict_to_cheaper(command.replacement, command.nodes) if command.replacement else None
+        return keep_reason or self._balance_blocker(command)
+
+    def _simulate(
+        self, nodes: Sequence[Node], should_abort: Callable[[list[Claim]], bool] | None, relaxations: Relaxations | None = None
+    ) -> Command | KeepReason:
         """Reschedule the Pods of these nodes. If ``should_abort`` is None, all Pods are tried and a failure is explained in full."""
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
-            batch = state.batch(trial, state.placeable_pending_pods(), nodes)
+            batch = state.batch(trial, state.placeable_pending_pods(), nodes, relaxations)
             for_moved_pods, everywhere = self._searches()
             for row in leaving:
                 everywhere.set_open(row, False)

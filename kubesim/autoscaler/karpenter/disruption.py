@@ -26,9 +26,10 @@ from kubesim.autoscaler.karpenter.catalogue import Catalogue
 from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
 from kubesim.autoscaler.karpenter.node_pools import EMPTY, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
 from kubesim.autoscaler.karpenter.state import State
-from kubesim.autoscaler.records import READY, UNREADY, UPCOMING, Node, Pod
+from kubesim.autoscaler.records import PROBE, READY, UNREADY, UPCOMING, Node, Pod
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import MINUTE, SECOND, format_duration
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.autoscaler.karpenter.autoscaler import Karpenter
@@ -85,6 +86,27 @@ class Disruption:
         """Run the loop at its first period that is at or after ``time_ns``."""
         if time_ns < NEVER_NS:
             self._alarm.set(next_period(self._loop_ns, POLL_NS, time_ns), is_background)
+
+    def saved_timers(self) -> Object:
+        """Return when each node's ``consolidateAfter`` began, which upstream keeps in its NodeClaim, and the phases of the loop and pauses.
+
+        The phases decide which nodes become candidates in the same run, and so which commands are found.
+        """
+        view = self._view
+        nodes = {name: view.columns.changed_ns_N.item(node.row) for name, node in view.nodes.items() if view.phase(node) != PROBE}
+        return {"last_pod_events_ns": nodes, "loop_ns": self._loop_ns, "occupancy_ns": self._autoscaler.occupancy_ns}
+
+    def restore_timers(self, timers: Object) -> None:
+        """Go on from the ``saved_timers`` of another run."""
+        for name, time_ns in timers["last_pod_events_ns"].items():
+            if name in self._view.nodes:
+                self._view.columns.changed_ns_N[self._view.nodes[name].row] = time_ns
+        self._fleet_version = self._fleet.version  # the nodes that were just loaded are no change
+        self._autoscaler.occupancy_changed(timers["occupancy_ns"])
+        self._loop_ns = timers["loop_ns"]
+        self._is_run_pending = True
+        self._alarm.cancel()
+        self._wake_at(self._kernel.now_ns)
 
     def _consolidation(self) -> Consolidation:
         self._state.refresh(self._kernel.now_ns)
@@ -277,7 +299,7 @@ class Disruption:
             return blocker
         if blocker := _node_pool_blocker(pool, is_empty=(reason == EMPTY)):
             return blocker
-        outcome = None if reason == EMPTY else consolidation.consolidate([node], explains=True)
+        outcome = None if reason == EMPTY else consolidation.explain(node)
         if isinstance(outcome, KeepReason):
             return outcome
         last_pod_change_ns = self._view.columns.changed_ns_N.item(node.row)

@@ -80,8 +80,14 @@ class Relaxations:
         has_soft_taints: Whether a NodePool has PreferNoSchedule taints. If so, each Pod gets a final variant that tolerates them.
     """
 
+    # Only the simulations of ``causes.py`` set these.
+    waives_rules = False  # the variants may lack rules that their Pods have
+    waives_anti_affinity = False  # the anti-affinity of other Pods keeps no Pod out
+
     def __init__(self, view: View, respects_preferences: bool, has_soft_taints: bool) -> None:
-        self._view, self._respects_preferences, self._has_soft_taints = view, respects_preferences, has_soft_taints
+        self.view = view
+        self.respects_preferences = respects_preferences
+        self.has_soft_taints = has_soft_taints
         self._variants: dict[Hashable, list[Variant]] = {}
         self._for_filters: dict[tuple[Pod, Variant], Pod] = {}
         self.known_rules: dict[Hashable, list[Any]] = {}  # what ``Topology`` has derived from the variants, for later batches
@@ -94,10 +100,10 @@ class Relaxations:
         if key not in self._variants:
             evict_if_full(self._variants, SPEC_CACHE_ENTRIES_MAX)  # evicts the oldest entries of a full cache
             if is_relaxable:
-                variants = list(_relaxed_variants(pod.unbound_info().obj["spec"], rules, self._respects_preferences))
+                variants = list(_relaxed_variants(pod.unbound_info().obj["spec"], rules, self.respects_preferences))
             else:
                 variants = [_required_only_variant(rules)]
-            if self._has_soft_taints:
+            if self.has_soft_taints:
                 variants.append(replace(variants[-1], tolerations=(*rules.tolerations, SOFT_TAINT_TOLERATION)))
             self._variants[key] = variants
         return self._variants[key]
@@ -108,7 +114,7 @@ class Relaxations:
             return pod
         if (rewritten := self._for_filters.get((pod, variant))) is None:
             evict_if_full(self._for_filters, SPEC_CACHE_ENTRIES_MAX)
-            rewritten = self._for_filters[pod, variant] = self._view.make_pod({**pod.obj, "spec": variant.spec})
+            rewritten = self._for_filters[pod, variant] = self.view.make_pod({**pod.obj, "spec": variant.spec})
         return rewritten
 
 

@@ -86,7 +86,7 @@ class State:
 
         # Derived from the NodePools and the nodes, and kept up to date by ``refresh``.
         # ``Relaxations`` gives the order in which a Pod's preferences are dropped.
-        self._relaxations = Relaxations(self.view, respects_preferences=False, has_soft_taints=False)
+        self.relaxations = Relaxations(self.view, respects_preferences=False, has_soft_taints=False)
         self._consolidate_after_ns_G = np.zeros(0, np.int64)
         self._limits_by_node_pool: dict[str, dict[str, int]] = {}
         self._replacement_nodes: ReplacementNodes | None = None  # the cache of ``choices``
@@ -208,7 +208,7 @@ class State:
             for index, pool in enumerate(pools)
         ]
         has_soft_taints = any(each.soft_taints for each in self.catalogues)
-        self._relaxations = Relaxations(self.view, self.options.preference_policy == "Respect", has_soft_taints)
+        self.relaxations = Relaxations(self.view, self.options.preference_policy == "Respect", has_soft_taints)
         self._consolidate_after_ns_G = np.array([pool.consolidate_after_ns for pool in pools], np.int64)
         for node in self.view.nodes.values():
             if self.view.phase(node) != PROBE:  # a PROBE is a hypothetical node, on which Pods are only tried
@@ -248,14 +248,16 @@ class State:
 
     # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
 
-    def batch(self, trial: Trial, pending: Iterable[Pod], leaving: Sequence[Node] = ()) -> Batch:
+    def batch(self, trial: Trial, pending: Iterable[Pod], leaving: Sequence[Node] = (), relaxations: Relaxations | None = None) -> Batch:
         """Return an unsolved batch of the ``pending`` Pods, the Pods of the ``leaving`` nodes, and those of nodes already being removed.
 
-        ``trial`` is the open transaction on ``view``, which undoes the batch's changes when it ends.
+        ``trial`` is the open transaction on ``view``, which undoes the batch's changes when it ends. ``relaxations`` replaces
+        Karpenter's own, to try other rules for the Pods.
         """
+        relaxations = relaxations or self.relaxations
         displaced = [pod for node in leaving for pod in node.movable.values()] + self.displaced_pods()
         pods = [*pending, *displaced]
-        topology = self._topology(pods, leaving)
+        topology = self._topology(pods, leaving, relaxations)
         for pod in displaced:
             # Free the Pod's volumes and devices, which would block its replacement. ``has_simple_constraints`` implies it has none.
             if pod.node is not None and not pod.has_simple_constraints:
@@ -265,16 +267,16 @@ class State:
             for node in leaving:  # its capacity no longer counts against its NodePool's limits
                 catalogue = self.catalogues[self.view.columns.group_N[node.row]]
                 _add_capacity(limits.get(catalogue.pool.name, {}), node, 1)
-        return Batch(trial, pods, Supply(self.catalogues, limits, self.soft_taints), self._relaxations, topology)
+        return Batch(trial, pods, Supply(self.catalogues, limits, self.soft_taints), relaxations, topology)
 
-    def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
+    def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node], relaxations: Relaxations) -> Topology | None:
         """Return the spread and Pod affinity constraints for a batch, or None if neither its Pods nor existing Pods have any."""
         cluster_has_affinity_terms = bool(self.view.table.index_of_pods.counts_by_term)
         if not cluster_has_affinity_terms and not any(
             pod.facts.features & TOPOLOGY_FEATURES for pod in pods if not pod.has_simple_constraints
         ):
             return None
-        topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)
+        topology = Topology(self.view, pods, relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)
         return None if topology.is_empty else topology
 
     def destinations(self) -> Search:

@@ -117,7 +117,8 @@ class Topology:
         self._groups: dict[Rule, Group] = {}
         self._counted: dict[object, Flags] = {}  # this and the next are the same for most rules
         self._domains: dict[object, set[str]] = {}
-        self._inverse_groups = {term: self._inverse_group(term, owners) for term, owners in self._anti_affinity_terms(pods).items()}
+        inverse_terms = {} if relaxations.waives_anti_affinity else self._anti_affinity_terms(pods)
+        self._inverse_groups = {term: self._inverse_group(term, owners) for term, owners in inverse_terms.items()}
         for group in self._inverse_groups.values():
             for alike in self._selected_by(group.rule.selector):
                 alike.inverse_groups.append(group)
@@ -185,7 +186,9 @@ class Topology:
     def _groups_counting(self, pod: Pod) -> list[Group]:
         """Return the groups that count a Pod: those that select it, and the inverse groups of its own anti-affinity terms."""
         groups = self._alike_of[pod].selecting_groups
-        return groups + [self._inverse_groups[term] for term in _required_anti_terms(pod)] if pod.facts.has_pod_terms else groups
+        if not (pod.facts.has_pod_terms and self._inverse_groups):
+            return groups
+        return groups + [self._inverse_groups[term] for term in _required_anti_terms(pod)]
 
     def _selected_by(self, selector: PodSelector) -> list[_Alike]:
         """Return the batch's Pods that a selector matches. Only those with its rarest required label are tried."""
