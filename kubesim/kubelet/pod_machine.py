@@ -280,14 +280,16 @@ def _wake_time(container: Container, now_ns: int) -> int:
 def _set_timer(state: PodState, waiting: Sequence[Container], now_ns: int, calls: list[Call]) -> None:
     """Request a WAKE event for the first of the ``waiting`` containers, unless an earlier one is pending.
 
-    It is a background timer once all the Pod's back-offs have reached the maximum. So a cluster with a crash-looping Pod can count as
-    idle, however the loops of the containers interleave.
+    It is a background timer once all their back-offs have reached the maximum. So a cluster with a crash-looping Pod can count as idle,
+    however the loops of the containers interleave.
     """
     time_ns = min(_wake_time(container, now_ns) for container in waiting)
     has_earlier_timer = now_ns < state.wake_ns <= time_ns
     if time_ns < NEVER_NS and not has_earlier_timer:
         state.wake_ns = time_ns
-        is_awaited = any(_is_due_soon(each, now_ns) and not _shows_longest_backoff(each) for each in state.containers)
+        # An ephemeral container asks for its timer afterwards, and may then find this one pending.
+        ephemeral = [each for each in state.containers if each.parsed.kind == EPHEMERAL]
+        is_awaited = any(_is_due_soon(each, now_ns) and not _shows_longest_backoff(each) for each in (*waiting, *ephemeral))
         calls.append((TIMER, time_ns, not is_awaited))
 
 

@@ -56,6 +56,14 @@ def test_a_container_that_ends_beside_an_endless_loop_is_awaited(seconds_before_
     assert "running" in statuses(cluster.run_until_converged())[1]["state"]
 
 
+def test_an_init_container_that_a_crashing_sidecar_holds_back_is_not_awaited():
+    pod = failing_pod([("crash-loop", "always 30s")] * 3, has_sidecar=True)
+    pod["spec"]["initContainers"].append(pod["spec"]["containers"].pop())
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod)
+    assert LONGEST_BACKOFF in statuses(cluster.run_until_converged("10m"))[0]["state"]["waiting"]["message"]
+
+
 def test_a_crash_loop_of_a_dump_gets_its_next_attempt():
     """The dump does not say why the container crashed, so it runs here."""
     source = Cluster(nodes=1)
