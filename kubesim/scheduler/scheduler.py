@@ -26,7 +26,7 @@ from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.score_function import Score
 from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_changes
 from kubesim.scheduler.loop.eviction import PreemptionLog
-from kubesim.scheduler.loop.extender_retries import retry_after_node_update, retry_after_pod_update
+from kubesim.scheduler.loop.extender_retries import forget_deleted_pod, retry_after_node_update, retry_after_pod_update
 from kubesim.scheduler.loop.metrics_feed import MetricsChange, MetricsFeed, MetricsSource
 from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
@@ -132,6 +132,7 @@ class Scheduler(SchedulingLoop):
         if self.config.extenders:
             self._factory.informer("nodes").add_handler(partial(retry_after_node_update, self))
             self._pods.add_handler(partial(retry_after_pod_update, self))
+            self._pods.add_handler(partial(forget_deleted_pod, self))
         self._factory.when_needed(self._watched, self._watch_objects)  # called for each of these resources once it has an informer
         self._factory.start()
         self._factory.when_synced(self.begin)

@@ -90,6 +90,15 @@ def test_an_extender_that_is_mended_is_awaited(way):
     assert cluster.warnings == []
 
 
+def test_a_deleted_pod_is_forgotten():
+    cluster = Extender().cluster
+    cluster.apply(builders.pod("web"))
+    cluster.run_for("1m").delete("Pod", "web")
+    assert cluster.run_until_converged().warnings == []
+    [extender] = cluster.parts.scheduler.engine.frameworks["default-scheduler"].extenders
+    assert extender.errors_by_pod == {}
+
+
 def test_other_endless_work_still_times_out():
     cluster = Extender().cluster
     cluster.apply(QUOTA, builders.deployment("web", 2))

@@ -44,6 +44,14 @@ def extender_failures(loop: SchedulingLoop) -> list[ExtenderFailure]:
     return failures
 
 
+def forget_deleted_pod(loop: SchedulingLoop, old: Object | None, new: Object | None) -> None:
+    """Drop the extenders' errors of a Pod that is gone."""
+    if old is not None and new is None:
+        for framework in loop.engine.frameworks.values():
+            for extender in framework.extenders:
+                extender.errors_by_pod.pop(old["metadata"]["uid"], None)
+
+
 def retry_after_node_update(loop: SchedulingLoop, old: Object | None, new: Object | None) -> None:
     """Retry all those Pods if a node's annotations have changed."""
     if old is not None and new is not None and old["metadata"].get("annotations") != new["metadata"].get("annotations"):
