@@ -77,7 +77,7 @@ def test_a_long_queue_may_cost_four_times_the_default(monkeypatch, queue, factor
 
 @pytest.mark.slow
 def test_each_batch_queue_is_timed_at_two_sizes():
-    with_long_queue = ["fifo", "backfill", "sjf", "srtf"]
+    with_long_queue = ["fifo", "backfill", "sjf", "srtf", "drf", "fairshare"]
     assert [text.split()[0] for _, text in nodes.judge_queues([], 300, seed=1)] == [*nodes.QUEUES] * 2 + with_long_queue * 2
 
 

@@ -4,6 +4,7 @@ from numpy.typing import NDArray
 from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.polled import PolledQueue
 from kubesim._core.batch.quota import Quota
+from kubesim._core.batch.shares import FairShares
 from kubesim._core.batch.strategy import Strategy
 from kubesim._core.replay.feed import JobFeed
 
@@ -15,7 +16,14 @@ class Dispatcher(PolledQueue):
     demand: object
     holdings_read: set[str] | None
     def __init__(
-        self, player: JobFeed, strategy: Strategy, quota: Quota | None, nodes: object, timing: object, is_polled: bool = False
+        self,
+        player: JobFeed,
+        strategy: Strategy,
+        quota: Quota | None,
+        nodes: object,
+        timing: object,
+        is_polled: bool = False,
+        shares: FairShares | None = None,
     ) -> None: ...
     @property
     def jobs(self) -> Jobs: ...

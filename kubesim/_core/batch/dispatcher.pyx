@@ -12,7 +12,8 @@ A *unit* is what starts as a whole: a gang, or one Pod of any other job. It is i
 suffix of an array's name gives its length: J jobs, P Pods, N nodes.
 
 A user's rank function is called when a decision begins. If it has read *holdings*, the values that a start changes, it is called again
-after each start. If that changes the order, the decision goes back to the front of the queue.
+after each start. If that changes the order, the decision goes back to the front of the queue. The built-in ranks by fair
+share act like such a function.
 
 A *strategy that allocates* is the ``AllocatingStrategy``, with which a user's function sets the size and the nodes of every job.
 
@@ -27,6 +28,7 @@ from kubesim._core.batch.jobs cimport ABSENT, GIVEN_UP, PARKED, RUNNING, SUBMITT
 from kubesim._core.batch.node_resources cimport NodeResources
 from kubesim._core.batch.polled cimport PolledQueue
 from kubesim._core.batch.quota cimport Quota
+from kubesim._core.batch.shares cimport FairShares
 from kubesim._core.batch.strategy cimport FINISH, REJECT, REPEAT, START_WITHIN_LIMITS, SUSPEND, Action, Strategy
 from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.replay.buffers cimport memory_of
@@ -63,6 +65,7 @@ cdef class Dispatcher(PolledQueue):
         nodes: Maps node names to rows (node indexes), and Pods to their GPUs.
         timing: A ``Timing`` with the latencies and the interval between decisions.
         is_polled: Whether ``player`` is an array loop, which is given this object as its ``PolledQueue``.
+        shares: The fair shares of the jobs' owners, if the queue's order goes by those.
 
     Attributes:
         stalls: The ``Stalls`` that handles the units for which no job's end will make room.
@@ -86,6 +89,7 @@ cdef class Dispatcher(PolledQueue):
     cdef readonly Jobs jobs
     cdef NodeResources resources       # the queue's own record of what is free on each node
     cdef Quota quota
+    cdef FairShares shares
     cdef Fifo ends                     # what ``process_ends`` has yet to handle: each entry is a kind, followed by a Pod or a unit
     cdef bint is_warm_start            # the first decision of a warm start has not ended
     cdef list deferred_jobs            # the jobs that wait for that end
@@ -113,7 +117,7 @@ cdef class Dispatcher(PolledQueue):
     cdef public bint pauses
     cdef readonly bint is_paused
 
-    def __init__(self, player, Strategy strategy not None, Quota quota, nodes, timing, bint is_polled=False):
+    def __init__(self, player, Strategy strategy not None, Quota quota, nodes, timing, bint is_polled=False, FairShares shares=None):
         self.is_polled = is_polled
         self.player = player
         self.nodes = nodes
@@ -128,6 +132,8 @@ cdef class Dispatcher(PolledQueue):
         self.row_by_name = {}
         self.strategy = strategy
         self.quota = quota
+        self.shares = shares
+        self.rank_reads_holdings = shares is not None
         self.jobs = strategy.jobs
         self.resources = strategy.resources
         self.ends = Fifo()
@@ -200,6 +206,8 @@ cdef class Dispatcher(PolledQueue):
         self.resources.add_pod(pod, row, gpus)
         self.strategy.pod_added(pod, self.now_ns())
         self.jobs.count_bound(pod, 1)
+        if self.shares is not None:
+            self.shares.on_pod_bound(pod, self.now_ns())
         if self.jobs.bound_P[unit] == size_of(self.jobs, unit):
             if self.forbidden and unit in self.forbidden:  # it has displaced Pods from outside the trace, or the scheduler is external
                 self.allow_placement(unit)
@@ -225,6 +233,8 @@ cdef class Dispatcher(PolledQueue):
         """Note that a Pod has ended. ``process_ends`` frees its resources later."""
         push(self.ends, POD_ENDED)
         push(self.ends, pod)
+        if self.shares is not None:
+            self.shares.on_pod_end(pod, self.now_ns())
         if state == COMPLETED or state == TIMED_OUT:
             self.no_progress_count = 0
         # A suspension is part of a decision, whose next step calls ``process_ends``. Any other end needs a new decision, once the scheduler
@@ -265,6 +275,8 @@ cdef class Dispatcher(PolledQueue):
             self.strategy.pod_leaving(pod)
             self.resources.remove_pod(pod)
             self.jobs.count_bound(pod, -1)
+            if self.shares is not None:
+                self.shares.on_pod_freed(pod)
         if not self.jobs.bound_P[unit]:
             self.set_state(unit, ABSENT)  # the unit has ended
         return 0
@@ -342,20 +354,30 @@ cdef class Dispatcher(PolledQueue):
             return False
         if self.strategy.suspends:  # the new order could suspend the unit that has just started, and so on for ever
             return False
-        if (<InOrderStrategy?> self.strategy).phase != SCANNING:  # the user has chosen the job, or the decision ends with a preemption
+        cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
+        if strategy.phase != SCANNING:  # the user has chosen the job, or the decision ends with a preemption
             return False
-        return (<InOrderStrategy> self.strategy).can_start_any(counts_preemption=True)
+        if self.shares is not None and not self.may_needless_ranking_show(strategy):  # a ranking costs less than the test below
+            return True
+        return strategy.can_start_any(counts_preemption=True)
+
+    cdef inline bint may_needless_ranking_show(self, InOrderStrategy strategy) noexcept:
+        """Return whether a ranking could change a result although no ranked job can start."""
+        if self.demand is not None or not self.jobs.ending_count:  # an autoscaler sees the order, or the first job may be given up
+            return True
+        # A job that has joined could start, or with conservative backfilling a later unit of a blocked job.
+        return strategy.order.has_joined or (strategy.reservations is not None and strategy.reservations.is_conservative)
 
     cdef inline int sort_queue(self, bint is_after_start) except -1:
         """Let the strategy sort the queue. Note what a rank function reads meanwhile."""
-        if self.holdings_read is None:
-            return self.strategy.begin(self.now_ns())
         if self.holdings_read:  # a policy may have read some too
             self.holdings_read.clear()
         if is_after_start:
             (<InOrderStrategy> self.strategy).rank_again(self.now_ns())
         else:
             self.strategy.begin(self.now_ns())
+        if self.holdings_read is None:
+            return 0
         self.rank_reads_holdings = len(self.holdings_read) > 0
         if self.rank_reads_holdings:
             self.holdings_ranked_by |= self.holdings_read

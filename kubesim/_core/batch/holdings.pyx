@@ -9,7 +9,9 @@ from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np
 
+cdef object ascontiguousarray = np.ascontiguousarray
 cdef object empty = np.empty
+cdef object INT64 = np.dtype(np.int64)
 
 
 @cython.final
@@ -21,44 +23,65 @@ cdef class Holdings:
         self.owner_P = owner_P
         self.request_PR = request_PR
         self.width = request_PR.shape[1]
-        self.held_OR = np.zeros((owner_count, self.width))
+        self.held_RO = np.zeros((self.width, owner_count))
         self.pod_count_O = np.zeros(owner_count, np.int64)
 
     cpdef void add(self, Py_ssize_t pod, int sign) noexcept:
         """Add a Pod with a ``sign`` of 1, or remove it with -1."""
         cdef Py_ssize_t resource, owner = self.owner_P[pod]
-        cdef double *held_R = &self.held_OR[owner, 0]
         self.pod_count_O[owner] += sign
         if self.pod_count_O[owner]:
             for resource in range(self.width):
-                held_R[resource] += sign * self.request_PR[pod, resource]
+                self.held_RO[resource, owner] += sign * self.request_PR[pod, resource]
         else:  # this also drops the rounding errors of huge sums
             for resource in range(self.width):
-                held_R[resource] = 0
+                self.held_RO[resource, owner] = 0
 
-    def of_owners(self, Py_ssize_t resource, double unit):
-        """Return what each owner holds of a resource, divided by ``unit``."""
-        cdef Py_ssize_t owner, count = self.held_OR.shape[0]
+
+@cython.final
+cdef class HeldResource:
+    """Reads one resource of some ``Holdings`` for a user, and divides it by ``unit``."""
+
+    cdef Holdings holdings
+    cdef Py_ssize_t resource
+    cdef double unit
+
+    def __init__(self, Holdings holdings not None, Py_ssize_t resource, double unit):
+        self.holdings = holdings
+        self.resource = resource
+        self.unit = unit
+
+    def of_owners(self):
+        """Return what each owner holds."""
+        cdef Py_ssize_t owner, count = self.holdings.held_RO.shape[1]
         amounts = empty(count)
         cdef double *amount_O = <double *> memory_of(amounts, count * sizeof(double))
         for owner in range(count):
-            amount_O[owner] = self.held_OR[owner, resource] / unit
+            amount_O[owner] = self.holdings.held_RO[self.resource, owner] / self.unit
         return amounts
 
-    def of_jobs(self, jobs_Q, Py_ssize_t resource, double unit):
-        """Return the same for the owner of each job. ``jobs_Q`` is contiguous int64."""
-        cdef Py_ssize_t position, count = len(jobs_Q)
-        cdef size_t job_count = self.owner_J.shape[0]
+    def of_jobs(self, jobs):
+        """Return what the owner of each job holds."""
+        jobs_Q = ascontiguousarray(jobs, INT64)
+        cdef Py_ssize_t count = len(jobs_Q)
         cdef const int64_t *job_Q = <const int64_t *> memory_of(jobs_Q, count * sizeof(int64_t))
-        cdef const int64_t *owner_J = &self.owner_J[0]
-        cdef const double *column = &self.held_OR[0, resource]
-        cdef Py_ssize_t width = self.width
         amounts = empty(count)
         cdef double *amount_Q = <double *> memory_of(amounts, count * sizeof(double))
-        for position in range(count):
-            if <size_t> job_Q[position] >= job_count:
-                raise IndexError(f"there is no job {job_Q[position]}")
-            amount_Q[position] = column[owner_J[job_Q[position]] * width]
-        if unit != 1:
-            amounts /= unit
+        cdef Py_ssize_t done_count = gather(self.holdings, self.resource, job_Q, count, amount_Q)
+        if done_count < count:
+            raise IndexError(f"there is no job {job_Q[done_count]}")
+        if self.unit != 1:
+            amounts /= self.unit
         return amounts
+
+
+cdef Py_ssize_t gather(Holdings holdings, Py_ssize_t resource, const int64_t *job_Q, Py_ssize_t count, double *amount_Q) noexcept:
+    """Write what the owner of each job holds, up to the first job that does not exist. Return how many were written."""
+    cdef const double *held_O = &holdings.held_RO[resource, 0]
+    cdef const int64_t *owner_J = &holdings.owner_J[0]
+    cdef size_t job_count = holdings.owner_J.shape[0]
+    cdef Py_ssize_t position = 0
+    while position < count and <size_t> job_Q[position] < job_count:
+        amount_Q[position] = held_O[owner_J[job_Q[position]]]
+        position += 1
+    return position

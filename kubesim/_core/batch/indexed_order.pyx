@@ -83,7 +83,9 @@ cdef class IndexedOrder(Order):
             return 0
         self.member_count += <int> is_member - <int> self.is_member_J[job]
         self.is_member_J[job] = is_member
-        if self.job_filter.width:
+        if self.job_filter.width and is_member and self.job_filter.quota is None:  # only a demand for quota can grow
+            lower_minima(self, job)
+        elif self.job_filter.width:
             update_minima(self, self.slots[self.slot_J[job]].leaf)
         if not is_member:
             hide(self, job)
@@ -330,6 +332,14 @@ cdef inline int32_t lowest_rank(IndexedOrder self, Py_ssize_t index) noexcept:
     for slot in self.slots[subtree.start : subtree.end]:
         rank = min(rank, slot.rank)
     return rank
+
+
+cdef void lower_minima(IndexedOrder self, Py_ssize_t job) noexcept:
+    """Include a job's profile in the minimum profiles of its leaf and of the ancestors, until one stays the same."""
+    cdef const int64_t *profile = self.job_filter.profile_of(job)
+    cdef Py_ssize_t index = self.slots[self.slot_J[job]].leaf
+    while index >= 0 and set_minimum(minimum_of(self, index), minimum_of(self, index), profile, self.job_filter.width):
+        index = self.subtrees[index].parent
 
 
 cdef void update_minima(IndexedOrder self, Py_ssize_t leaf) noexcept:

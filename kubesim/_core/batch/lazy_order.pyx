@@ -150,9 +150,14 @@ cdef class LazyOrder(Order):
         cdef Ranked item, best = AFTER_ALL
         cdef Py_ssize_t position
         cdef bint is_unfiltered = passes_all(self.job_filter)
+        cdef const double *key_Q = ranking.key_Q
+        cdef double key_max = INFINITY  # without priorities, a job with a larger key than the best is ruled out at a glance
         for position in range(ranking.count):
+            if key_Q[position] > key_max:
+                continue
             item = ranked_at(ranking, position)
             if precedes(&item, &best) and precedes(&self.last_taken, &item) and self.is_member_J[item.job]:
                 if is_unfiltered or self.job_filter.judge_job(item.job) == PASSES:
                     best = item
+                    key_max = INFINITY if ranking.has_priorities else best.key
         return best

@@ -14,7 +14,9 @@ from kubesim._core.replay.progress cimport Progress
 
 import numpy as np
 
+cdef object ascontiguousarray = np.ascontiguousarray
 cdef object empty = np.empty
+cdef object INT64 = np.dtype(np.int64)
 
 cdef enum:
     SECOND = 1_000_000_000
@@ -65,8 +67,9 @@ cdef class OwnerUsage:
             total_O[owner] = self.total(owner)
         return totals
 
-    def of_jobs(self, jobs_Q):
-        """Return the same for the owner of each job. ``jobs_Q`` is contiguous int64."""
+    def of_jobs(self, jobs):
+        """Return the same for the owner of each job."""
+        jobs_Q = ascontiguousarray(jobs, INT64)
         cdef Py_ssize_t position, count = len(jobs_Q)
         cdef const int64_t *job_Q = <const int64_t *> memory_of(jobs_Q, count * sizeof(int64_t))
         self.update()

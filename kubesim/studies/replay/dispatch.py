@@ -21,8 +21,9 @@ from kubesim.studies.replay.batch.allocation import Allocator
 from kubesim.studies.replay.batch.assembly import AttachedQueue, attach_allocator, attach_gate, attach_queue
 from kubesim.studies.replay.batch.capacity import NodeInterference
 from kubesim.studies.replay.batch.jobs import JobColumns
-from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, bounded_duration_ns, read_queue
+from kubesim.studies.replay.batch.options import KUBERNETES, SHARE_RANKS, BatchQueue, bounded_duration_ns, read_queue
 from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quotas
+from kubesim.studies.replay.batch.shares import share_warnings
 from kubesim.studies.replay.decisions import Policy
 from kubesim.studies.replay.elastic import ElasticTrace
 from kubesim.studies.replay.external.options import ExternalScheduler, read_external_scheduler
@@ -127,7 +128,10 @@ class ReplayConfig(ClusterConfig):
         if self.quotas is not None:
             quota, warnings = compile_quotas(self.quotas, self.borrowing, columns)
         if self.queue is not None:
-            return Queues(columns, attach_queue(player, columns, self.queue, quota, self, interference), warnings)
+            attached = attach_queue(player, columns, self.queue, quota, self, interference)
+            if self.queue.rank in SHARE_RANKS:
+                warnings += share_warnings(self.queue, player.trace, attached.nodes)
+            return Queues(columns, attached, warnings)
         assert quota is not None
         attach_gate(player, columns, quota)
         return Queues(columns, None, warnings)

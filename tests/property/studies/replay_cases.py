@@ -273,12 +273,18 @@ def _draw_columns(rng, traits, earlier_jobs):
 # ---- options -------------------------------------------------------------------------------------------------------------------------
 
 RANKS = ("fifo", "sjf", "sjf", "srtf", "srtf", "las", "las", fair_share, fair_share, oldest_per_core, widest, running_first, waiting_first)
+FAIR_SHARES = (  # they cannot be combined with ``suspend``
+    {"rank": "drf"},
+    {"rank": "drf", "weights": {"a": 3}},
+    {"rank": "fairshare", "half_life": None},
+    {"rank": "fairshare", "half_life": "5s", "weights": {"b": 0.5, "*": 2}},
+)
 
 
 def draw_queue(rng):
     """Return any queue but an allocator."""
     if rng.random() < 0.3:
-        return rng.choice(["kubernetes"] * 5 + ["fifo", "sjf", "backfill", "conservative", "srtf", "las", shortest])
+        return rng.choice(["kubernetes"] * 5 + ["fifo", "sjf", "backfill", "conservative", "srtf", "las", "drf", "fairshare", shortest])
     fields = {"blocking": rng.random() < 0.6}
     if rng.random() < 0.2:
         fields["order"] = rng.choice([shortest, earliest, latest])
@@ -288,6 +294,8 @@ def draw_queue(rng):
         fields |= {"suspend": True, "resume_cost": rng.choice([0, 0, 0, "1500ms"])}
     else:
         fields["backfill"] = rng.choice([False, True, "conservative"])
+        if "rank" in fields and rng.random() < 0.25:
+            fields |= rng.choice(FAIR_SHARES)
     if rng.random() < 0.25:
         fields["interval"] = rng.choice(["4s", "10s", "60s"])
     return BatchQueue(**fields)

@@ -33,10 +33,11 @@ from kubesim.studies.replay.batch.demand import QueueDemand
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import SortKeys
 from kubesim.studies.replay.batch.nodes import QueueNodes
-from kubesim.studies.replay.batch.options import CONSERVATIVE, BatchQueue
-from kubesim.studies.replay.batch.ordering import gate_order, is_strict, needs_coarse_filter, queue_order
+from kubesim.studies.replay.batch.options import CONSERVATIVE, SHARE_RANKS, BatchQueue
+from kubesim.studies.replay.batch.ordering import gate_order, is_strict, needs_coarse_filter, queue_order, share_order
 from kubesim.studies.replay.batch.plugin_inputs import PluginTrials
 from kubesim.studies.replay.batch.pools import PoolRoom
+from kubesim.studies.replay.batch.shares import fair_shares
 from kubesim.studies.replay.batch.stalls import Stalls
 from kubesim.studies.replay.batch.state import ALLOCATED, QueueState
 from kubesim.studies.replay.batch.time_slices import TimeSlices
@@ -110,7 +111,8 @@ def attach_queue(
     # The order of the waiting jobs, and the dispatcher that starts them.
     state = QueueState(player, columns, jobs, nodes)
     keys = SortKeys(queue, columns, state)
-    order = queue_order(player, queue, jobs, keys, nodes, quota)
+    shares = fair_shares(queue, player.trace, state, nodes) if queue.rank in SHARE_RANKS else None
+    order = queue_order(player, queue, jobs, keys, nodes, quota) if shares is None else share_order(columns, queue, shares, nodes, quota)
     assert isinstance(queue.interval, int | None)  # validated, and in nanoseconds
     timing = Timing(config.watch_latency_ns, player.cycle_ns, queue.interval or 0, reorders_each_pass=keys.rank_J is None)
     player.queue_interval_ns = timing.interval_ns
@@ -119,7 +121,7 @@ def attach_queue(
         strategy: Strategy = _suspending_strategy(queue, nodes, fit, order, quota, may_be_sparse=not index_obstacle)
     else:
         strategy = _in_order_strategy(player, queue, nodes, fit, order)
-    dispatcher = Dispatcher(player, strategy, quota, nodes, timing, is_polled=isinstance(player, ArrayLoop))
+    dispatcher = Dispatcher(player, strategy, quota, nodes, timing, is_polled=isinstance(player, ArrayLoop), shares=shares)
     if isinstance(player, ArrayLoop):
         player.poll(dispatcher)
     if callable(queue.rank):

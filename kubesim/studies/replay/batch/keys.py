@@ -2,7 +2,8 @@
 
 Some orders never change, and are computed once: a user's ``order`` function, "fifo" and "sjf" (shortest job first). A user's ``rank``
 function is called each time the queue is scanned for jobs to start. The compiled queue measures the keys of "srtf" (shortest remaining time
-first) and "las" (least attained service) by itself. The built-in orders sort by priority first.
+first) and "las" (least attained service) by itself, and keeps the fair shares of "drf" and "fairshare". The built-in orders sort by
+priority first.
 
 An array with the suffix ``_Q`` has an entry for each job that is queued now, and one with ``_J`` for each job of the trace.
 """

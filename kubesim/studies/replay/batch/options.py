@@ -3,8 +3,10 @@
 This module also defines the built-in queues that ``replay(queue=...)`` accepts by name, and validates that argument.
 """
 
-from numbers import Integral
-from typing import Literal, NamedTuple
+from collections.abc import Mapping
+from numbers import Integral, Real
+from sys import float_info
+from typing import Any, Literal, NamedTuple
 
 from kubesim.callables import check_sync_function
 from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
@@ -15,7 +17,11 @@ from kubesim.workload.traces.reading import SPAN_NS_MAX
 
 KUBERNETES = "kubernetes"
 CONSERVATIVE = "conservative"
-BUILT_IN_RANKS = ("fifo", "sjf", "srtf", "las")
+DRF = "drf"
+FAIRSHARE = "fairshare"
+SHARE_RANKS = (DRF, FAIRSHARE)
+BUILT_IN_RANKS = ("fifo", "sjf", "srtf", "las", *SHARE_RANKS)
+HALF_LIFE = "7d"
 
 
 class BatchQueue(NamedTuple):
@@ -27,18 +33,23 @@ class BatchQueue(NamedTuple):
             start if it delays no earlier job.
         rank: An alternative to ``order`` that is evaluated for each pass over the queue. ``rank(jobs, now)`` receives ``QueuedJobs`` and
             the time in seconds. It returns an array of keys, or a tuple of arrays with the most significant first. ``rank`` may also
-            name a built-in key: ``"fifo"`` (the default), ``"sjf"`` (duration), ``"srtf"`` (remaining time) or ``"las"`` (time run so
-            far). Built-in keys sort by priority first. Without ``suspend``, a function that reads what is allocated, free, running or
-            waiting is called again after each start, while a further job can start.
+            name a built-in key: ``"fifo"`` (the default), ``"sjf"`` (duration), ``"srtf"`` (remaining time), ``"las"`` (time run so
+            far), ``"drf"`` (the share that the job's owner holds) or ``"fairshare"`` (the share that it has used). Built-in keys sort by
+            priority first. Without ``suspend``, a function that reads what is allocated, free, running or waiting is called again
+            after each start, while a further job can start.
         blocking: Whether a job that does not fit blocks the later ones. It has no effect with ``backfill``.
         interval: Start jobs only at multiples of this time, such as ``"60s"``. By default, jobs can start at each arrival and completion.
         suspend: Rank the running jobs too. A running job that is displaced by higher-ranked ones is suspended, and keeps its progress.
         resume_cost: The time that a job loses after each suspension or other interruption, such as ``"40s"``. It sets the ``restart_cost``
             of the replay, and needs ``suspend``.
+        weights: For ``"drf"`` and ``"fairshare"``, the number by which each owner's share is divided. ``"*"`` stands for the other owners,
+            whose weight is otherwise 1.
+        half_life: For ``"fairshare"``, the age at which usage counts half. With None, it never decays.
 
     Examples:
         >>> wfp3 = BatchQueue(rank=lambda jobs, now: -jobs.request("cpu") * ((now - jobs.arrival) / jobs.duration) ** 3, backfill=True)
         >>> srtf = BatchQueue(rank="srtf", blocking=False, suspend=True, resume_cost="40s")
+        >>> teams = BatchQueue(rank="fairshare", backfill=True, weights={"vision": 3}, half_life="1d")
     """
 
     order: Order | None = None
@@ -48,6 +59,8 @@ class BatchQueue(NamedTuple):
     interval: Duration | None = None
     suspend: bool = False
     resume_cost: Duration = 0
+    weights: Mapping[Any, float] | None = None
+    half_life: Duration | None = HALF_LIFE
 
 
 QUEUES = {
@@ -57,6 +70,8 @@ QUEUES = {
     "sjf": BatchQueue(rank="sjf"),
     "srtf": BatchQueue(rank="srtf", blocking=False, suspend=True),
     "las": BatchQueue(rank="las", blocking=False, suspend=True),
+    DRF: BatchQueue(rank=DRF, blocking=False),
+    FAIRSHARE: BatchQueue(rank=FAIRSHARE, backfill=True),
 }
 QueueSource = str | Order | BatchQueue | Allocator
 
@@ -85,12 +100,46 @@ def _validated(queue: BatchQueue) -> BatchQueue:
     for name, value in (("blocking", queue.blocking), ("suspend", queue.suspend)):
         if value not in (False, True):
             raise ValueError(f"{name} is {value!r}; expected True or False")
+    if queue.suspend and queue.rank in SHARE_RANKS:
+        raise ValueError(f'suspend and rank="{queue.rank}" cannot be combined: fair share orders the waiting jobs, and reclaims nothing')
     if queue.suspend and queue.backfill:
         raise ValueError("suspend and backfill cannot be combined: a queue that suspends needs no reservations; use blocking=False")
     cost_ns = bounded_duration_ns("resume_cost", queue.resume_cost)
     if cost_ns and not queue.suspend:
         raise ValueError("resume_cost needs suspend=True")
-    return queue._replace(interval=_interval_ns(queue.interval), resume_cost=cost_ns)
+    return queue._replace(interval=_interval_ns(queue.interval), resume_cost=cost_ns, weights=_weights(queue), half_life=_half_life(queue))
+
+
+def _weights(queue: BatchQueue) -> dict[str, float] | None:
+    """Return the queue's weights, by the owners' names."""
+    if queue.weights is None:
+        return None
+    if queue.rank not in SHARE_RANKS:
+        raise ValueError(f'weights needs rank="{DRF}" or rank="{FAIRSHARE}"')
+    if not isinstance(queue.weights, Mapping):
+        raise ValueError(f"weights is {queue.weights!r:.60}; expected a mapping from owners to numbers, such as {{'vision': 3}}")
+    weights: dict[str, float] = {}
+    for owner, weight in queue.weights.items():
+        if isinstance(weight, bool) or not isinstance(weight, Real) or not 0 < weight <= float_info.max:
+            raise ValueError(f"weights has {weight!r:.60} for the owner {owner!r}; expected a finite number above 0")
+        if str(owner) in weights:
+            raise ValueError(f"weights has the owner {str(owner)!r} twice; expected one weight for each")
+        weights[str(owner)] = float(weight)
+    return weights
+
+
+def _half_life(queue: BatchQueue) -> Duration | None:
+    """Return the half-life of "fairshare" in nanoseconds, or None. Every other rank keeps the default."""
+    if queue.rank != FAIRSHARE and queue.half_life is HALF_LIFE:
+        return HALF_LIFE
+    half_life_ns = None if queue.half_life is None else bounded_duration_ns("half_life", queue.half_life)
+    if queue.rank != FAIRSHARE:
+        if half_life_ns != duration_ns("half_life", HALF_LIFE):
+            raise ValueError(f'half_life needs rank="{FAIRSHARE}"')
+        return HALF_LIFE
+    if half_life_ns == 0:
+        raise ValueError(f"half_life is {queue.half_life!r}; expected a time above 0, or None for usage that never decays")
+    return half_life_ns
 
 
 def _validated_allocator(allocator: Allocator) -> Allocator:

@@ -14,6 +14,8 @@ from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.lazy_order import LazyOrder
 from kubesim._core.batch.order import Order, RankedOrder
 from kubesim._core.batch.quota import Quota
+from kubesim._core.batch.share_order import ShareOrder
+from kubesim._core.batch.shares import FairShares
 from kubesim._core.batch.summaries import GPU_MILLI, POD_COUNT, REQUESTS, RUN_TIME_NS
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.scheduler.state import Ints
@@ -51,27 +53,47 @@ def gate_order(columns: JobColumns, quota: Quota) -> Order:
 def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, nodes: QueueNodes, quota: Quota | None) -> Order:
     """Return the order of the waiting jobs: a list that is sorted, unless the queue can skip most jobs."""
     trace = player.trace
-    skips_by_size = queue.suspend or not is_strict(queue)
-    size_JX = _job_sizes(trace, queue, nodes) if skips_by_size else _no_sizes(trace)
-    counts_pods = not needs_coarse_filter(queue, quota)
-    job_filter = JobFilter(size_JX, None if queue.suspend else quota, nodes.node_resources, nodes.timeline, counts_pods)
+    job_filter, size_JX = _job_filter(trace, queue, nodes, quota)
+
+    def build_index(rank_J: Ints) -> IndexedOrder:
+        return _index(job_filter, rank_J, _groups(trace, queue, nodes, by_owner=quota is not None), size_JX)
+
     lists_all_for_autoscaler = player.autoscaler is not None and not is_strict(queue)
     visits_all_jobs = queue.suspend or queue.backfill == CONSERVATIVE or lists_all_for_autoscaler
-    build_index = partial(_index, job_filter, trace, nodes, size_JX, by_owner=quota is not None)
     if keys.rank_J is not None and not visits_all_jobs:
         return build_index(keys.rank_J)
     sorted_order = RankedOrder(job_filter, jobs, keys.source())
-    if not callable(queue.rank) or visits_all_jobs:
+    if visits_all_jobs or not callable(queue.rank):
         return sorted_order
-    return LazyOrder(sorted_order, partial(build_index, np.arange(trace.job_count)) if skips_by_size else None)
+    return LazyOrder(sorted_order, partial(build_index, np.arange(trace.job_count)) if _skips_by_size(queue) else None)
 
 
-def _index(job_filter: JobFilter, trace: Trace, nodes: QueueNodes, size_JX: Ints, rank_J: Ints, *, by_owner: bool) -> IndexedOrder:
-    """Return an index that groups the jobs by partition, then by owner and then by size. It skips whole groups that cannot start."""
-    has_sizes = size_JX.shape[1] > 0
-    group_J = nodes.partition_M[nodes.capacity.mask_J] if has_sizes else np.zeros(trace.job_count, np.int64)
-    if by_owner:
-        group_J = (group_J << len(trace.owners).bit_length()) | trace.owner_J
+def share_order(columns: JobColumns, queue: BatchQueue, shares: FairShares, nodes: QueueNodes, quota: Quota | None) -> Order:
+    """Return the order of jobs that wait by the fair shares of their owners."""
+    job_filter, size_JX = _job_filter(columns.trace, queue, nodes, quota)
+    lane_J = _groups(columns.trace, queue, nodes, by_owner=True)
+    return ShareOrder(_index(job_filter, fifo_positions(columns), lane_J, size_JX), lane_J, columns.priority_J, shares)
+
+
+def _skips_by_size(queue: BatchQueue) -> bool:
+    return queue.suspend or not is_strict(queue)
+
+
+def _job_filter(trace: Trace, queue: BatchQueue, nodes: QueueNodes, quota: Quota | None) -> tuple[JobFilter, Ints]:
+    """Return the filter that rules out the jobs that cannot start, and their sizes."""
+    size_JX = _job_sizes(trace, queue, nodes) if _skips_by_size(queue) else _no_sizes(trace)
+    counts_pods = not needs_coarse_filter(queue, quota)
+    return JobFilter(size_JX, None if queue.suspend else quota, nodes.node_resources, nodes.timeline, counts_pods), size_JX
+
+
+def _groups(trace: Trace, queue: BatchQueue, nodes: QueueNodes, by_owner: bool) -> Ints:
+    """Return a number for each job that sorts by partition, and then perhaps by owner."""
+    group_J: Ints = nodes.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
+    return (group_J << len(trace.owners).bit_length()) | trace.owner_J if by_owner else group_J
+
+
+def _index(job_filter: JobFilter, rank_J: Ints, group_J: Ints, size_JX: Ints) -> IndexedOrder:
+    """Return an index of the jobs by group and then by size, which can skip whole ranges of jobs that cannot start."""
     # The run time is left out. Among jobs with similar requests, its minimum alone shows whether one is short enough.
     key_J, key_bits = _z_order(size_JX[:, RUN_TIME_NS + 1 :], bits_max=CODE_BITS - int(group_J.max()).bit_length())
     return IndexedOrder(job_filter, rank_J, (group_J << key_bits) | key_J, group_shift=key_bits)

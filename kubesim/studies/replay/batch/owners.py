@@ -6,11 +6,13 @@ Resources are named as in ``QueuedJobs.request``. Nothing is summed until it is 
 The suffix of an array's name gives its dimensions: J jobs, P Pods, O owners, R resources, Q the jobs that a caller asks about.
 """
 
-from functools import cached_property
+from collections.abc import Callable
+from functools import cached_property, partial
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
-from kubesim._core.batch.holdings import Holdings
+from kubesim._core.batch.holdings import HeldResource, Holdings
 from kubesim._core.batch.jobs import ENDED, RUN_TIME, Jobs
 from kubesim._core.batch.node_resources import NodeResources
 from kubesim._core.batch.usage import OwnerUsage
@@ -25,11 +27,31 @@ from kubesim.workload.traces.trace import Trace
 ALL_GPUS = "gpu"  # whole GPUs and fractions together
 
 
+class ResourceSums(Protocol):
+    """The present holdings, or the usage, of one resource."""
+
+    def of_owners(self) -> Floats:
+        """Return the sum of each owner."""
+
+    def of_jobs(self, jobs: Ints) -> Floats:
+        """Return the sum of each job's owner."""
+
+
+class _Computed(NamedTuple):
+    """``ResourceSums`` that a function computes for all owners."""
+
+    of_owners: Callable[[], Floats]
+    owner_J: Ints
+
+    def of_jobs(self, jobs: Ints) -> Floats:
+        return self.of_owners()[self.owner_J[jobs]]
+
+
 class OwnerSums:
-    """The holdings and the usage of each owner.
+    """Creates the ``ResourceSums`` of each resource. Its methods raise KeyError for an unknown one.
 
     Attributes:
-        column_of: The column of each resource in ``holdings``.
+        column_of: The column of each resource in ``all_holdings``.
     """
 
     def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, node_resources: NodeResources) -> None:
@@ -38,12 +60,11 @@ class OwnerSums:
         self._columns = columns
         self._jobs = jobs
         self._node_resources = node_resources
-        self._usages: dict[str, OwnerUsage] = {}
         names = dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS))
         self.column_of = {name: column for column, name in enumerate(names)}
 
     @cached_property
-    def holdings(self) -> Holdings:
+    def all_holdings(self) -> Holdings:
         """The compiled sums of all resources, which the queue keeps up to date from the first read on."""
         request_PR = np.empty((self._trace.pod_count, len(self.column_of)))
         for name, column in self.column_of.items():
@@ -53,43 +74,24 @@ class OwnerSums:
             holdings.add(pod, 1)
         return holdings
 
-    def holdings_O(self, resource: str) -> Floats:
-        """Return what each owner holds. Raises KeyError for an unknown resource, as do the other methods."""
-        if resource not in self.column_of:
-            return self._zeros(resource, len(self._trace.owners))
-        return self.holdings.of_owners(self.column_of[resource], unit_of(resource))
+    def holdings(self, resource: str) -> ResourceSums:
+        """Return a reader of the holdings."""
+        if resource in self.column_of:
+            return HeldResource(self.all_holdings, self.column_of[resource], unit_of(resource))
+        check_resource(resource, self._trace)  # no job requests it
+        return _Computed(partial(np.zeros, len(self._trace.owners)), self._columns.owner_J)
 
-    def holdings_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
-        """Return what the owner of each job holds."""
-        if resource not in self.column_of:
-            return self._zeros(resource, len(jobs_Q))
-        return self.holdings.of_jobs(np.ascontiguousarray(jobs_Q, np.int64), self.column_of[resource], unit_of(resource))
-
-    def usage_O(self, resource: str) -> Floats:
-        """Return what each owner has used."""
-        return self._usage(resource).of_owners()
-
-    def usage_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
-        """Return what the owner of each job has used."""
-        return self._usage(resource).of_jobs(np.ascontiguousarray(jobs_Q, np.int64))
+    def usage(self, resource: str) -> ResourceSums:
+        """Return a new counter of the usage."""
+        amount_P = np.ascontiguousarray(_requests(self._trace, resource), np.int64)
+        owner_count = len(self._trace.owners)
+        usage = OwnerUsage(self._node_resources, self._columns.owner_J, self._owner_P, amount_P, owner_count, unit_of(resource))
+        self._player.on_bind.append(usage.on_bind)
+        return usage
 
     @cached_property
     def _owner_P(self) -> Ints:
         return np.asarray(self._columns.owner_J[self._trace.job_P])
-
-    def _zeros(self, resource: str, count: int) -> Floats:
-        """Return the amounts of an extended resource that no job requests."""
-        check_resource(resource, self._trace)
-        return np.zeros(count)
-
-    def _usage(self, resource: str) -> OwnerUsage:
-        if resource not in self._usages:
-            amount_P = np.ascontiguousarray(_requests(self._trace, resource), np.int64)
-            owner_count = len(self._trace.owners)
-            usage = OwnerUsage(self._node_resources, self._columns.owner_J, self._owner_P, amount_P, owner_count, unit_of(resource))
-            self._player.on_bind.append(usage.on_bind)
-            self._usages[resource] = usage
-        return self._usages[resource]
 
 
 class ElasticOwnerSums:
@@ -105,16 +107,19 @@ class ElasticOwnerSums:
         self._unfinished_jobs: Ints = np.zeros(0, np.int64)  # as of the last read
         self._arrived_count = 0  # the same
 
-    def holdings_O(self, resource: str) -> Floats:
-        """Return what each owner holds."""
+    def holdings(self, resource: str) -> ResourceSums:
+        """Return a reader of the holdings."""
+        return _Computed(partial(self._holdings_O, resource), self._columns.owner_J)
+
+    def usage(self, resource: str) -> ResourceSums:
+        """Return a reader of the usage."""
+        return _Computed(partial(self._usage_O, resource), self._columns.owner_J)
+
+    def _holdings_O(self, resource: str) -> Floats:
         pods = np.array(self._node_resources.placed_pods(), np.int64)
         return self._sum_by_owner(self._trace.job_P[pods], _requests(self._trace, resource, pods)) / unit_of(resource)
 
-    def holdings_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
-        """Return what the owner of each job holds."""
-        return self.holdings_O(resource)[self._columns.owner_J[jobs_Q]]
-
-    def usage_O(self, resource: str) -> Floats:
+    def _usage_O(self, resource: str) -> Floats:
         """Return what each owner has used. The usage of a job that has ended is final, and is added only once."""
         ended_jobs = self._jobs.ended()
         summed_count, ended_O = self._ended_usages.get(resource) or (0, np.zeros(len(self._trace.owners)))
@@ -123,10 +128,6 @@ class ElasticOwnerSums:
         self._ended_usages[resource] = (len(ended_jobs), ended_O)
         unfinished_jobs = self._list_unfinished_jobs()
         return ended_O + self._sum_by_owner(unfinished_jobs, self._job_usages(resource, unfinished_jobs))
-
-    def usage_of_jobs(self, resource: str, jobs_Q: Ints) -> Floats:
-        """Return what the owner of each job has used."""
-        return self.usage_O(resource)[self._columns.owner_J[jobs_Q]]
 
     def _list_unfinished_jobs(self) -> Ints:
         """Return the jobs that have arrived and not ended."""

@@ -10,6 +10,7 @@ The suffix of an array's name gives its dimensions: J jobs, P Pods, O owners, N 
 """
 
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -18,7 +19,7 @@ from numpy.typing import ArrayLike, NDArray
 from kubesim._core.batch.jobs import ELAPSED, ENDED, REMAINING, RUN_TIME, STARTED, Jobs
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Bools, Floats, Ints
-from kubesim.studies.replay.amounts import NodeAmounts, read_only
+from kubesim.studies.replay.amounts import read_only
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.owners import ElasticOwnerSums, OwnerSums
@@ -153,12 +154,12 @@ class QueuedJobs:
 
     def owner_usage(self, resource: str) -> Floats:
         """Return, for each job, the sum of ``usage`` over all jobs of its owner, whether they wait, run or have ended."""
-        return self.state._owners.usage_of_jobs(resource, self.index)
+        return self.state._usage(resource).of_jobs(self.index)
 
     def owner_allocated(self, resource: str) -> Floats:
         """Return, for each job, what the running Pods of its owner request now."""
         self.state._holdings_read.add(ALLOCATED)
-        return self.state._owners.holdings_of_jobs(resource, self.index)
+        return self.state._holdings(resource).of_jobs(self.index)
 
 
 class QueueState:
@@ -183,7 +184,9 @@ class QueueState:
         self._nodes = nodes
         is_elastic = player.trace.inelastic is not None  # the original trace is kept only if an allocator may resize the jobs
         self._owners = (ElasticOwnerSums if is_elastic else OwnerSums)(player, columns, jobs, nodes.node_resources)
-        self._allocatable: dict[str, tuple[NodeAmounts, Bools, Floats]] = {}  # each array with the two objects that it is computed from
+        self._holdings = cache(self._owners.holdings)
+        self._usage = cache(self._owners.usage)
+        self._allocatable: dict[str, Floats] = {}  # only if the nodes never change
         self._holdings_read: set[str] = set()  # the dispatcher empties it before each call of a rank function
 
     def __repr__(self) -> str:
@@ -215,12 +218,12 @@ class QueueState:
 
     def usage(self, resource: str) -> dict[str, float]:
         """Return each owner's requests times the seconds that they have run so far, including costs and lost work."""
-        return dict(zip(self._trace.owners, self._owners.usage_O(resource).tolist()))
+        return dict(zip(self._trace.owners, self._usage(resource).of_owners().tolist()))
 
     def allocated(self, resource: str) -> dict[str, float]:
         """Return what the running Pods of each owner request now."""
         self._holdings_read.add(ALLOCATED)
-        return dict(zip(self._trace.owners, self._owners.holdings_O(resource).tolist()))
+        return dict(zip(self._trace.owners, self._holdings(resource).of_owners().tolist()))
 
     @property
     def node_names(self) -> list[str | None]:
@@ -229,21 +232,23 @@ class QueueState:
 
     def allocatable(self, resource: str) -> Floats:
         """Return each node's amount of a resource; 0 for a node that takes no job, such as one that is cordoned or known to be down."""
-        return self._allocatable_N(resource, self._player.amounts.of_nodes(resource)).copy()
+        return self._allocatable_N(resource).copy()
 
     def free(self, resource: str) -> Floats:
         """Return what each node has left of ``allocatable``."""
         self._holdings_read.add(FREE)
-        amounts = self._player.amounts.of_nodes(resource)
-        return np.maximum(self._allocatable_N(resource, amounts) - amounts.used_N / amounts.unit, 0)
+        _, used_N, unit = self._player.amounts.of_nodes(resource)
+        return np.maximum(self._allocatable_N(resource) - used_N / unit, 0)
 
-    def _allocatable_N(self, resource: str, amounts: NodeAmounts) -> Floats:
-        """Return the cached array behind ``allocatable``. A change of the nodes replaces ``amounts`` or the mask of the open nodes."""
-        is_open_N = self._nodes.capacity.is_open_N(len(amounts.allocatable_N))
-        cached = self._allocatable.get(resource)
-        if cached is None or cached[0] is not amounts or cached[1] is not is_open_N:
-            cached = self._allocatable[resource] = (amounts, is_open_N, amounts.allocatable_N * is_open_N / amounts.unit)
-        return cached[2]
+    def _allocatable_N(self, resource: str) -> Floats:
+        """Return ``allocatable`` in an array that must not be changed."""
+        if resource in self._allocatable:
+            return self._allocatable[resource]
+        size_N, _, unit = self._player.amounts.of_nodes(resource)
+        allocatable_N: Floats = size_N * self._nodes.capacity.is_open_N(len(size_N)) / unit
+        if not self._nodes.may_change:
+            self._allocatable[resource] = allocatable_N
+        return allocatable_N
 
 
 Rank = Callable[[QueuedJobs, float], ArrayLike]  # takes the jobs and the current time in seconds, and returns their sort keys

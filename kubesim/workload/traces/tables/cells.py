@@ -17,6 +17,7 @@ JOINER = "\0"  # separates the cells within a chunk
 CHUNK_ROWS = 512  # the cells per chunk; reading this few rows at a time allocates too little to trigger Python's garbage collector
 _NAN_FOR_EMPTY = dict.fromkeys(EMPTY, "nan")
 _PRINTED_NULLS = frozenset(("nan", "NaN", "NaT", "<NA>"))  # of numpy, decimal and pandas
+_TRUTH_TEXTS = np.array(["False", "True"], object)
 
 
 class Cells:
@@ -41,6 +42,8 @@ class Cells:
             values = [f"{seconds!r}s" if seconds >= 0 else seconds for seconds in (values / np.timedelta64(1, "s")).tolist()]
         elif isinstance(values, np.ndarray) and values.dtype.kind == "M":  # datetime64
             values = np.where(np.isnat(values), "", np.datetime_as_string(values, "us")).tolist()
+        elif type(values) is np.ndarray and values.dtype == bool and values.ndim == 1:  # many times as fast as cell by cell
+            values = _TRUTH_TEXTS[values.astype(np.intp)].tolist()
         elif isinstance(values, np.ndarray):
             values = values.tolist()
         texts = list(values)

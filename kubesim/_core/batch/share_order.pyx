@@ -1,0 +1,348 @@
+"""``ShareOrder``: yield the jobs of a batch queue by priority, by the fair shares of their owners, and by arrival.
+
+The jobs are in the tree of an ``IndexedOrder``, whose *ranks* are by priority and arrival. There each *lane*, the jobs of one owner in one
+partition of the nodes, has a subtree. Within a lane the ranks are the order, so a new share moves no job in the tree.
+
+Each lane, and each subtree above the lanes, has a *bound*: a key that none of its visible members precedes. A search skips the subtrees
+whose bound is behind the best job so far, or that the filter rules out. So it visits a few of many owners.
+
+A bound may be too low. When a key grows, because a job has started or time has passed, nothing is done until a search comes by and
+tightens the bound. Only a key that falls is carried up to the root at once.
+
+This order yields what a ``RankedOrder`` would with the same keys: they stand still between two rankings, and a job that joins is not
+yielded before the next. Array suffixes: J jobs, O owners, T subtrees, Q members.
+"""
+
+cimport cython
+from cpython.mem cimport PyMem_Free
+from libc.float cimport FLT_EPSILON, FLT_MAX, FLT_MIN
+from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t
+from libc.stdlib cimport qsort
+
+from kubesim._core.batch.bit_set cimport next_member
+from kubesim._core.batch.indexed_order cimport NO_RANK, ROOT, IndexedOrder, Subtree, is_still_too_large, judge_subtree
+from kubesim._core.batch.job_filter cimport PASSES, TOO_LARGE, passes_all
+from kubesim._core.batch.memory cimport reallocate, zeroed
+from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.owner_queues cimport TIED_AFTER, TIED_BEFORE, TIED_NEVER, OwnerQueues, Tie
+from kubesim._core.batch.shares cimport Account, FairShares
+from kubesim._core.replay.buffers cimport memory_of
+from kubesim._core.replay.steps cimport Fifo, is_empty, pop, push
+
+import numpy as np
+
+cdef double ROUNDING_MARGIN = 1e-9  # far more than the relative error of an inflated share
+
+
+cdef struct Key:  # the higher priority goes first, and then the lower value of each other field in turn
+    int64_t priority
+    double used_share  # in a bound, it is inflated (see shares.pyx)
+    float held_share
+    int32_t rank
+
+
+cdef struct Branch:  # a lane, or a subtree above the lanes
+    Key bound
+    int32_t owner      # of a lane; -1 above the lanes
+    int32_t next_lane  # the owner's next lane, or -1
+
+
+cdef Key BEFORE_ALL = Key(INT64_MAX, 0, 0, 0)
+cdef Key AFTER_ALL = Key(INT64_MIN, 0, 0, NO_RANK)
+
+
+@cython.final
+cdef class ShareOrder(Order):
+    """The order of the queues "drf" and "fairshare".
+
+    Args:
+        tree: An empty order by priority and arrival, whose groups are the lanes. No one else may use it.
+        lane_J: A number that is equal for the jobs of one lane.
+        priority_J: Each job's priority.
+        shares: The shares of the owners.
+    """
+
+    cdef IndexedOrder tree          # has the members of the last ranking
+    cdef OwnerQueues queues         # the same, by owner
+    cdef Fifo joined_jobs           # those that have joined since
+    cdef FairShares shares
+    cdef const int64_t[::1] owner_J, priority_J
+    cdef Branch *branch_T           # not used within a lane
+    cdef int32_t[::1] root_J        # the subtree of each job's lane
+    cdef int32_t[::1] first_lane_O  # -1 for an owner without jobs
+    cdef double deflation           # turns an inflated share into a little less than the present one
+    cdef Key best                   # of the passing jobs that the current search has found
+    cdef Key last_taken             # since ``rewind``, or BEFORE_ALL; with the shares of that moment
+    cdef Py_ssize_t last_owner      # its owner, or -1
+
+    def __init__(self, IndexedOrder tree not None, const int64_t[::1] lane_J not None, priority_J, FairShares shares not None):
+        self.tree = tree
+        self.job_filter = tree.job_filter
+        self.is_member_J = np.zeros(len(priority_J), np.uint8)
+        self.shares = shares
+        self.owner_J = shares.holdings.owner_J
+        self.priority_J = priority_J
+        self.queues = OwnerQueues(np.asarray(self.owner_J), np.asarray(tree.rank_J), priority_J, shares.owner_count)
+        self.joined_jobs = Fifo()
+        self.branch_T = <Branch *> zeroed(tree.subtree_count * sizeof(Branch))
+        self.root_J = np.empty(len(priority_J), np.int32)
+        self.first_lane_O = np.full(shares.owner_count, -1, np.int32)
+        self.add_branches(ROOT, &lane_J[0])
+
+    def __dealloc__(self):
+        PyMem_Free(self.branch_T)
+
+    cdef int update(self, Py_ssize_t job, bint is_member) except -1:
+        if self.tree.is_member_J[job]:
+            self.tree.update(job, is_member)
+            if not is_member:
+                self.queues.remove(job)
+        elif is_member and not self.is_member_J[job]:
+            push(self.joined_jobs, job)
+            self.has_joined = True
+        self.is_member_J[job] = is_member
+        return 0
+
+    cdef int begin(self, int64_t now_ns) except -1:
+        self.rewind()
+        if self.shares.advance(now_ns):
+            self.loosen_bounds(ROOT)
+        self.deflation = (1 - ROUNDING_MARGIN) / self.shares.inflation
+        self.update_held_shares(compares=False)
+        return self.insert_joined_jobs()
+
+    cdef bint rank_again(self, int64_t now_ns) except -1:
+        cdef bint has_usage_changed = self.shares.counts_usage and now_ns != self.shares.now_ns  # only with a latency
+        if self.has_joined or has_usage_changed or self.shares.have_nodes_changed:
+            self.begin(now_ns)
+            return True
+        if not self.update_held_shares(compares=True):
+            return False
+        self.rewind()
+        return True
+
+    cdef int rewind(self) except -1:
+        cdef int32_t job
+        cdef Py_ssize_t taken_count = self.tree.taken_count
+        self.tree.rewind()
+        for job in self.tree.taken[:taken_count]:
+            if self.tree.is_member_J[job]:
+                self.lower_bounds(self.root_J[job])
+        self.last_taken = BEFORE_ALL
+        self.last_owner = -1
+        return 0
+
+    cdef Py_ssize_t peek(self) except -2:
+        cdef Py_ssize_t job
+        while True:
+            self.tree.hide_taken()
+            self.best = AFTER_ALL
+            self.search(ROOT)
+            if self.best.rank == NO_RANK:
+                return -1
+            job = self.tree.job_by_rank[self.best.rank]
+            # A change of speeds can let a job pass that the filter has ruled out before. A scan does not go back for it.
+            if not self.is_passed_over(job):
+                return job
+            self.tree.mark_taken(job)
+
+    cdef Py_ssize_t take(self) except -2:
+        cdef Py_ssize_t job = self.peek()
+        if job >= 0:
+            self.tree.mark_taken(job)
+            self.last_taken = self.best
+            self.last_owner = self.owner_J[job]
+        return job
+
+    def members_Q(self):
+        cdef Py_ssize_t position, slot = -1, count = self.queues.members.count
+        members = np.empty(count, np.int64)
+        cdef int64_t *job_Q = <int64_t *> memory_of(members, count * sizeof(int64_t))
+        cdef Key *key_Q = <Key *> reallocate(NULL, count * sizeof(Key))
+        for position in range(count):
+            slot = next_member(&self.queues.members, slot + 1)
+            key_Q[position] = self.key_of(self.queues.ranks[slot])
+        qsort(key_Q, count, sizeof(Key), compare_keys)
+        for position in range(count):
+            job_Q[position] = self.tree.job_by_rank[key_Q[position].rank]
+        PyMem_Free(key_Q)
+        return members
+
+    # ---- searching -----------------------------------------------------------------------------------------------------------
+
+    cdef inline Key key_of(self, int32_t rank) noexcept:
+        cdef Py_ssize_t job = self.tree.job_by_rank[rank]
+        cdef Py_ssize_t owner = self.owner_J[job]
+        cdef double used_share = self.shares.used_share(owner) if self.shares.counts_usage else 0
+        return Key(self.priority_J[job], used_share, self.shares.accounts[owner].held_share, rank)
+
+    cdef inline bint is_passed_over(self, Py_ssize_t job) noexcept:
+        """Return whether the job that a search has found is ahead of the last one taken, whose owner may have a new share by now."""
+        if self.owner_J[job] == self.last_owner:
+            return self.best.rank < self.last_taken.rank
+        return self.last_owner >= 0 and precedes(&self.best, &self.last_taken)
+
+    cdef bint search(self, Py_ssize_t index) except -1:
+        """Lower ``best`` to the first job of a branch that passes the filter. Return whether all its visible members proved too large."""
+        cdef Subtree *subtree = &self.tree.subtrees[index]
+        if subtree.rank == NO_RANK or is_still_too_large(self.tree, subtree):
+            return True
+        cdef Key bound = self.branch_T[index].bound
+        bound.used_share = <float> (bound.used_share * self.deflation)
+        if not precedes(&bound, &self.best):
+            return False
+        cdef int verdict = PASSES if passes_all(self.job_filter) else judge_subtree(self.tree, index)
+        cdef bint are_all_too_large = verdict == TOO_LARGE
+        if verdict == PASSES:
+            are_all_too_large = self.search_children(index) if self.branch_T[index].owner < 0 else self.search_lane(index)
+        if are_all_too_large:
+            subtree.too_large_at = self.tree.partitions.version
+        return are_all_too_large
+
+    cdef inline bint search_children(self, Py_ssize_t index) except -1:
+        cdef Py_ssize_t left = index + 1, right = self.tree.subtrees[index].right
+        cdef const Key *left_bound = self.visible_bound(left)
+        cdef const Key *right_bound = self.visible_bound(right)
+        # Search the child with the lower bound first, since its result often rules out the other child.
+        cdef bint is_left_first = precedes(left_bound, right_bound)
+        cdef bint are_all_too_large = self.search(left if is_left_first else right)
+        are_all_too_large &= self.search(right if is_left_first else left)
+        self.branch_T[index].bound = left_bound[0]
+        widen(&self.branch_T[index].bound, right_bound)
+        return are_all_too_large
+
+    cdef bint search_lane(self, Py_ssize_t index) except -1:
+        cdef Key key = self.key_of(self.tree.subtrees[index].rank)
+        cdef bint are_all_too_large = False
+        self.branch_T[index].bound = self.lane_bound(index)  # ``key_of`` has just brought the owner's usage up to date
+        if not precedes(&key, &self.best):
+            return False
+        if not passes_all(self.job_filter):
+            self.tree.best_rank = NO_RANK
+            are_all_too_large = self.tree.search(index)
+            key = AFTER_ALL if self.tree.best_rank == NO_RANK else self.key_of(self.tree.best_rank)
+        if precedes(&key, &self.best):
+            self.best = key
+        return are_all_too_large
+
+    # ---- bounds --------------------------------------------------------------------------------------------------------------
+
+    cdef void add_branches(self, Py_ssize_t index, const int64_t *lane_J) noexcept:
+        """Find the lanes in a subtree."""
+        cdef const Subtree *subtree = &self.tree.subtrees[index]
+        cdef Py_ssize_t slot, first_job = self.tree.slots[subtree.start].job, last_job = self.tree.slots[subtree.end - 1].job
+        if lane_J[first_job] != lane_J[last_job]:
+            self.branch_T[index] = Branch(AFTER_ALL, -1, -1)
+            self.add_branches(index + 1, lane_J)
+            self.add_branches(subtree.right, lane_J)
+            return
+        cdef Py_ssize_t owner = self.owner_J[first_job]
+        self.branch_T[index] = Branch(AFTER_ALL, owner, self.first_lane_O[owner])
+        self.first_lane_O[owner] = index
+        for slot in range(subtree.start, subtree.end):
+            self.root_J[self.tree.slots[slot].job] = index
+
+    cdef inline const Key *visible_bound(self, Py_ssize_t index) noexcept:
+        return &AFTER_ALL if self.tree.subtrees[index].rank == NO_RANK else &self.branch_T[index].bound
+
+    cdef inline Key lane_bound(self, Py_ssize_t lane) noexcept:
+        """Return a bound of a lane that has a visible member."""
+        cdef int32_t rank = self.tree.subtrees[lane].rank
+        cdef const Account *account = &self.shares.accounts[self.branch_T[lane].owner]
+        return Key(self.priority_J[self.tree.job_by_rank[rank]], account.floor, account.held_share, rank)
+
+    cdef void lower_bounds(self, Py_ssize_t lane) noexcept:
+        """Make the bounds of a lane, and of all subtrees above it, hold for its visible members."""
+        if self.tree.subtrees[lane].rank == NO_RANK:
+            return
+        cdef Key bound = self.lane_bound(lane)
+        cdef Py_ssize_t index = lane
+        self.branch_T[lane].bound = bound
+        while (index := self.tree.subtrees[index].parent) >= 0:
+            widen(&self.branch_T[index].bound, &bound)
+
+    cdef void loosen_bounds(self, Py_ssize_t index) noexcept:
+        """Make the bounds in a branch hold for any shares."""
+        if self.tree.subtrees[index].rank == NO_RANK:
+            return
+        self.branch_T[index].bound = BEFORE_ALL
+        if self.branch_T[index].owner < 0:
+            self.loosen_bounds(index + 1)
+            self.loosen_bounds(self.tree.subtrees[index].right)
+
+    # ---- ranking -------------------------------------------------------------------------------------------------------------
+
+    cdef int insert_joined_jobs(self) except -1:
+        cdef Py_ssize_t job
+        self.has_joined = False
+        while not is_empty(self.joined_jobs):
+            job = pop(self.joined_jobs)
+            if self.is_member_J[job] and not self.tree.is_member_J[job]:
+                self.tree.update(job, True)
+                self.queues.add(job)
+                if self.tree.subtrees[self.root_J[job]].rank == self.tree.rank_J[job]:  # it is the first of its lane
+                    self.lower_bounds(self.root_J[job])
+        return 0
+
+    cdef bint update_held_shares(self, bint compares) noexcept:
+        """Follow the holdings that have changed. With ``compares``, return whether that has changed the order of the members."""
+        cdef Py_ssize_t owner, lane
+        cdef float old_share = 0, new_share
+        cdef bint has_changed = False
+        while (owner := self.shares.update_held_share(&old_share)) >= 0:
+            new_share = self.shares.accounts[owner].held_share
+            if new_share == old_share or not self.queues.member_count_O[owner]:
+                continue
+            if compares and not has_changed:
+                has_changed = self.passes_other_jobs(owner, min(old_share, new_share), max(old_share, new_share))
+            lane = self.first_lane_O[owner] if new_share < old_share else -1
+            while lane >= 0:
+                self.lower_bounds(lane)
+                lane = self.branch_T[lane].next_lane
+        return has_changed
+
+    cdef bint passes_other_jobs(self, Py_ssize_t owner, float low, float high) noexcept:
+        """Return whether the members are in another order if an owner's share of holdings is ``high`` than if it is ``low``."""
+        cdef float used_share = self.shares.used_share(owner)
+        # Only an owner with the same share of usage can be passed. Its inflated share is in this range, which spares computing most.
+        cdef double inflated_min = (min(used_share, FLT_MAX) * (1.0 - FLT_EPSILON) - FLT_MIN) * self.shares.inflation
+        cdef double inflated_max = (used_share * (1.0 + FLT_EPSILON) + FLT_MIN) * self.shares.inflation
+        cdef const Account *account
+        cdef Py_ssize_t position, other
+        cdef Tie tie
+        for position in range(self.queues.waiting_count):
+            other = self.queues.waiting[position]
+            account = &self.shares.accounts[other]
+            # The operator ``|`` leaves a single branch, which is easy to predict.
+            if (account.floor > inflated_max) | (account.ceiling < inflated_min) | (account.held_share < low) | (account.held_share > high):
+                continue
+            tie = TIED_BEFORE if account.held_share == low else TIED_AFTER if account.held_share == high else TIED_NEVER
+            if other != owner and self.shares.used_share(other) == used_share and self.queues.swaps_jobs(owner, other, tie):
+                return True
+        return False
+
+
+cdef inline bint precedes(const Key *first, const Key *second) noexcept nogil:
+    if first.priority != second.priority:
+        return first.priority > second.priority
+    if first.used_share != second.used_share:
+        return first.used_share < second.used_share
+    return first.held_share < second.held_share or (first.held_share == second.held_share and first.rank < second.rank)
+
+
+cdef inline void widen(Key *bound, const Key *other) noexcept:
+    """Make a bound hold for the jobs of another one too.
+
+    Two shares of usage may round to a tie, now or later. So the last two fields are lowered whichever bound has the lower usage.
+    """
+    if other.priority > bound.priority:
+        bound[0] = other[0]
+    elif other.priority == bound.priority:
+        bound.used_share = min(bound.used_share, other.used_share)
+        if other.held_share < bound.held_share or (other.held_share == bound.held_share and other.rank < bound.rank):
+            bound.held_share = other.held_share
+            bound.rank = other.rank
+
+
+cdef int compare_keys(const void *first, const void *second) noexcept nogil:
+    return -1 if precedes(<const Key *> first, <const Key *> second) else 1

@@ -1,0 +1,63 @@
+"""Set up the fair shares by which the built-in ranks "drf" and "fairshare" order the owners (users or teams) of a trace's jobs.
+
+_core/batch/shares.pyx defines a share. The suffix of an array's name gives its dimensions: O owners, R resources.
+"""
+
+from collections.abc import Iterator
+from math import inf
+
+import numpy as np
+
+from kubesim._core.batch.shares import FairShares
+from kubesim.api.gpus import GPU, SHARE_RESOURCE
+from kubesim.api.resources import PODS
+from kubesim.kernel.time import SECOND
+from kubesim.scheduler.state import Floats
+from kubesim.studies.replay.batch.nodes import QueueNodes
+from kubesim.studies.replay.batch.options import DRF, BatchQueue
+from kubesim.studies.replay.batch.owners import ALL_GPUS, OwnerSums, unit_of
+from kubesim.studies.replay.batch.quotas import WILDCARD_OWNER
+from kubesim.studies.replay.batch.state import QueueState
+from kubesim.workload.traces.trace import Trace
+
+
+def fair_shares(queue: BatchQueue, trace: Trace, state: QueueState, nodes: QueueNodes) -> FairShares:
+    """Return the shares of a validated queue, which follow the changes of the nodes."""
+    sums = state._owners
+    assert isinstance(sums, OwnerSums)
+    resources = _counted_resources(nodes.resource_names)
+
+    def read_totals() -> Floats:
+        return np.array([state.allocatable(name).sum() * unit_of(name) for name in resources], float)
+
+    weights = queue.weights or {}
+    weight_O = np.array([weights.get(owner, weights.get(WILDCARD_OWNER, 1)) for owner in trace.owners], float)
+    columns = np.array([sums.column_of[name] for name in resources], np.int64)
+    shares = FairShares(sums.all_holdings, columns, read_totals, weight_O, _half_life_seconds(queue))
+    nodes.on_change.append(shares.on_nodes_change)
+    return shares
+
+
+def share_warnings(queue: BatchQueue, trace: Trace, nodes: QueueNodes) -> Iterator[str]:
+    """Yield warnings about weights without effect, and about a trace whose jobs the shares cannot tell apart."""
+    owners = {trace.owners[owner] for owner in np.flatnonzero(np.bincount(trace.owner_J))}
+    if absent := [owner for owner in queue.weights or () if owner != WILDCARD_OWNER and owner not in owners]:
+        yield f"weights: the trace has no jobs of {', '.join(absent)}"
+    if not any(owners):
+        yield f'no job has an owner, so the rank "{queue.rank}" goes by priority and arrival; name the column of the users or teams "owner"'
+    elif not _counted_resources(nodes.resource_names):
+        yield f'no job requests a resource, so all owners have the share 0, and the rank "{queue.rank}" goes by priority and arrival'
+
+
+def _counted_resources(requested: list[str]) -> list[str]:
+    """Return the resources that a share is taken over. Whole and shared GPUs are one resource."""
+    names = (ALL_GPUS if name in (GPU, SHARE_RESOURCE) else name for name in requested if name != PODS)
+    return list(dict.fromkeys(names))
+
+
+def _half_life_seconds(queue: BatchQueue) -> float | None:
+    """Return the half-life as ``FairShares`` takes it."""
+    if queue.rank == DRF:
+        return None
+    assert isinstance(queue.half_life, int | None)  # validated, and in nanoseconds
+    return inf if queue.half_life is None else queue.half_life / SECOND
