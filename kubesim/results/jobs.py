@@ -211,7 +211,7 @@ def _metrics(state: DictEncoded, columns: Mapping[str, JobColumn]) -> dict[str, 
 
 
 def by_owner(jobs: Table) -> Table:
-    """Return the metrics of each owner's jobs, the owner with the most jobs first. The table is empty if no job has an owner."""
+    """Return the metrics and the usage of each owner's jobs, the owner with the most jobs first. It is empty if no job has an owner."""
     if not len(jobs):
         return Table({})
     owner = jobs.coded("owner")
@@ -220,11 +220,27 @@ def by_owner(jobs: Table) -> Table:
     state = jobs.coded("state")
     needed = [name for name in jobs.names if name in STATISTIC_NAMES or name.startswith(("lost_", "suspensions"))]
     numbers = {name: jobs.array(name).astype(float, copy=False) for name in needed}
+    hours = _resource_hours(jobs)
     order = np.argsort(owner.codes, kind="stable")
     owner_boundaries = np.flatnonzero(np.diff(owner.codes[order])) + 1
     rows = []
     for group in np.split(order, owner_boundaries):  # the row numbers of each owner's jobs
         columns = {name: partial(values.take, group) for name, values in numbers.items()}
         metrics = _metrics(DictEncoded(state.codes[group], state.values), columns)
-        rows.append({"owner": owner.values[owner.codes[group[0]]], **metrics})
+        usage = {name: total(hours_J[group]) for name, hours_J in hours.items()}
+        rows.append({"owner": owner.values[owner.codes[group[0]]], **metrics, **usage})
     return Table.from_rows(sorted(rows, key=lambda row: (-row["jobs"], row["owner"])))
+
+
+def _resource_hours(jobs: Table) -> dict[str, Any]:
+    """Return each job's core-hours and GPU-hours: the time that its Pods ran, times their mean request."""
+    if "running_pod_seconds" not in jobs.names:  # an earlier release has saved the table
+        return {}
+    hours_J = jobs.array("running_pod_seconds") / jobs.array("pods") / 3600
+    columns = {"core_hours": CPU, "gpu_hours": "gpu"}
+    return {name: hours_J * (jobs.array(resource) if resource in jobs.names else 0) for name, resource in columns.items()}
+
+
+def worst_owner_wait(owners: Table) -> float | None:
+    """Return the longest mean wait in a table of ``by_owner``, in seconds; None if no job has started."""
+    return max((wait for wait in owners["job_wait_mean_seconds"] if wait is not None), default=None)

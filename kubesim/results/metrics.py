@@ -68,6 +68,7 @@ JOB_METRICS = {
     "work_lost_cpu_seconds": Metric("core-seconds lost", number, LOWER),
     "work_lost_gpu_seconds": Metric("GPU-seconds lost", number, LOWER),
 }
+WORST_OWNER_WAIT = "job_wait_worst_owner_seconds"  # only a comparison has it, and only if the trace has several owners
 SCALING_METRICS = {
     "nodes_launched": Metric("nodes launched", number, NEITHER),
     "nodes_removed": Metric("nodes removed", number, NEITHER),
@@ -104,6 +105,7 @@ METRICS = {
     **SCALING_METRICS,
     **SERVICE_METRICS,
     **JOB_METRICS,
+    WORST_OWNER_WAIT: Metric("worst owner's mean wait", duration, LOWER, STARTS),
 }
 RESOURCE_METRICS = {  # utilisation has no better side, since lost work, slow nodes and too few nodes all raise it
     "utilisation": Metric("mean {} utilisation", percent, NEITHER),

@@ -96,7 +96,7 @@ class Results:
 
     @cached_property
     def owners(self) -> Table:
-        """The job metrics of each owner; empty if no job has one."""
+        """The job metrics, core-hours and GPU-hours of each owner; empty if no job has one."""
         return by_owner(self.jobs)
 
     @property

@@ -57,4 +57,4 @@ def test_the_text_names_each_column_of_a_small_table(columns, table):
 
 def test_the_columns_of_owners_are_the_metrics_of_jobs(columns):
     others = {name for name in columns["owners"] if not name.startswith(("job", "work_lost"))}
-    assert others == {"owner", "suspensions"} <= quoted_names(section_of("owners"))
+    assert others == {"owner", "suspensions", "core_hours", "gpu_hours"} <= quoted_names(section_of("owners"))

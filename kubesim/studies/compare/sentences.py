@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from kubesim.report.units import format_count
 from kubesim.results import Table
-from kubesim.results.metrics import METRICS, describe, is_built_in
+from kubesim.results.metrics import METRICS, WORST_OWNER_WAIT, describe, is_built_in
 from kubesim.studies.compare.likeness import NOT_COMPARABLE
 from kubesim.studies.compare.paired import CLEAR, TOO_FEW_FAILURES, WITHIN_NOISE
 from kubesim.studies.compare.selection import COMPLETION, TOTAL_WAIT, Row, rows_to_show
@@ -62,6 +62,10 @@ def summary_sentences(table: Table, settings: Mapping[str, Setting]) -> dict[str
 
 def _summary_sentence(name: str, baseline: str, pairs: list[Pair]) -> str:
     """Describe how the variant ``name`` differs from the baseline. ``pairs`` has the rows of each metric."""
+    # The sentence is about all jobs together. It names the wait of one owner only if it would otherwise deny a difference.
+    of_all_jobs = [pair for pair in pairs if pair.row["metric"] != WORST_OWNER_WAIT]
+    if any(_clauses(of_all_jobs)) or _with_verdict(of_all_jobs, NOT_COMPARABLE):
+        pairs = of_all_jobs
     clauses = list(_clauses(pairs))
     differences = ", and ".join(clauses)
     if withheld := sorted(_with_verdict(pairs, NOT_COMPARABLE), key=_importance):

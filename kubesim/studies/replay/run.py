@@ -87,8 +87,8 @@ def replay(
             ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
         queue: ``"kubernetes"`` gives each job to the scheduler on arrival. All other values hold jobs in a batch queue: ``"fifo"``,
             ``"sjf"`` (shortest job first), ``"backfill"``, ``"conservative"`` (backfilling), ``"srtf"`` (shortest remaining time first),
-            ``"las"`` (least attained service), a function from a ``Job`` to its sort key, or a ``BatchQueue``. An ``Allocator`` also
-            resizes and moves jobs.
+            ``"las"`` (least attained service), ``"drf"`` (dominant resource fairness), ``"fairshare"``, a function from a ``Job`` to its
+            sort key, or a ``BatchQueue``. An ``Allocator`` also resizes and moves jobs.
         quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` applies to each unlisted owner.
         borrowing: Let an owner exceed its quota by what the others leave idle.
         policy: A function that chooses the node of each Pod. It gets a ``Decision``, and returns an index at which ``Decision.feasible`` is
