@@ -1,11 +1,11 @@
-"""Time dominant resource fairness as a rank function, compared with plain loops that start each job at the same time.
+"""Time the queues by fair share, and dominant resource fairness as a rank function, against plain loops with the same starts.
 
-Six owners share one pool of CPU and memory, in a blocking queue.
+Six owners share one pool of CPU and memory. Dominant resource fairness has a blocking queue.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 import numpy as np
@@ -13,15 +13,20 @@ import numpy as np
 import kubesim
 from bench.engine.episodes import round_seconds
 from bench.figures import figure
-from bench.peers.fair_loops import CORES, MEMORY_GIB, OWNER_COUNT, Jobs, OwnerQueues, RankedQueue, plain_starts
+from bench.peers.fair_loops import CORES, MEMORY_GIB, OWNER_COUNT, Jobs, drf_starts, fairshare_starts
 from bench.rounds import Seconds, median_round, ratio_text
 
 LOAD = 0.95  # of the cores, with Poisson arrivals
-WORKLOADS = {  # (number of jobs, whether all arrive at once)
-    "Dominant resource fairness as a `rank`: 10,000 Poisson arrivals": (10_000, False),
-    "Dominant resource fairness as a `rank`: a burst of 8,000 jobs": (8000, True),
-}
-PEERS = {"Plain loop with a queue for each owner": OwnerQueues, "Plain loop that ranks all jobs": RankedQueue}
+PEER = "Plain loop with a queue for each owner"
+
+
+class Workload(NamedTuple):
+    """A row of docs/performance.md."""
+
+    job_count: int
+    is_burst: bool  # whether all jobs arrive at once
+    queue: str | kubesim.BatchQueue
+    plain_starts: Callable[[Jobs], list[float]]
 
 
 def draw_jobs(count: int, is_burst: bool) -> Jobs:
@@ -38,20 +43,30 @@ def dominant_share(jobs: kubesim.QueuedJobs, now: float) -> Any:
     return np.maximum(jobs.owner_allocated("cpu") / (CORES * 1000), jobs.owner_allocated("memory") / (MEMORY_GIB * 2**30))
 
 
-def replayed_starts(jobs: Jobs) -> Any:
+BUILT_IN = kubesim.BatchQueue(rank="drf")
+AS_FUNCTION = kubesim.BatchQueue(rank=dominant_share)
+WORKLOADS = {
+    "10,000 Poisson arrivals of six owners, with `fairshare`": Workload(10_000, False, "fairshare", fairshare_starts),
+    "The same with `drf`, blocking": Workload(10_000, False, BUILT_IN, drf_starts),
+    "The same with its keys as a `rank`": Workload(10_000, False, AS_FUNCTION, drf_starts),
+    "A burst of 8,000 jobs with `drf`, blocking": Workload(8000, True, BUILT_IN, drf_starts),
+    "That burst with its keys as a `rank`": Workload(8000, True, AS_FUNCTION, drf_starts),
+}
+
+
+def replayed_starts(jobs: Jobs, queue: str | kubesim.BatchQueue) -> Any:
     """Return the start of each job."""
     pool = [{"cpu": CORES, "memory_gib": MEMORY_GIB, "pods": CORES}]
-    return kubesim.replay(jobs, pool, queue=kubesim.BatchQueue(rank=dominant_share)).jobs.array("started")
+    return kubesim.replay(jobs, pool, queue=queue).jobs.array("started")
 
 
 def measure(scale: float, rounds: int) -> Iterator[tuple[str, Seconds, str, Seconds]]:
     """Yield the workload, kubesim's times, the peer and its times."""
-    for workload, (count, is_burst) in WORKLOADS.items():
-        jobs = draw_jobs(round(count * scale), is_burst)
-        contenders = {peer: partial(plain_starts, jobs, queue) for peer, queue in PEERS.items()}
-        seconds = round_seconds({"`replay`": partial(replayed_starts, jobs), **contenders}, rounds, unit_count=1)
-        for peer in PEERS:
-            yield workload, seconds["`replay`"], peer, seconds[peer]
+    for name, workload in WORKLOADS.items():
+        jobs = draw_jobs(round(workload.job_count * scale), workload.is_burst)
+        contenders = {"`replay`": partial(replayed_starts, jobs, workload.queue), PEER: partial(workload.plain_starts, jobs)}
+        seconds = round_seconds(contenders, rounds, unit_count=1)
+        yield name, seconds["`replay`"], PEER, seconds[PEER]
 
 
 @click.command()

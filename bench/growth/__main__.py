@@ -32,6 +32,7 @@ from bench.growth.monitoring import judge_monitoring
 from bench.growth.nodes import NODES_WORDS, judge_queues
 from bench.growth.pairs import PAIRS_WORDS, judge_pairs
 from bench.growth.queue import QueueLoad
+from bench.growth.reads import READS_WORDS, judge_reads
 from bench.growth.store_queue import judge_store
 
 DOUBLING_PODS_MIN = 10_000
@@ -42,6 +43,7 @@ CONFIRMATION_FACTORS = (2, 4)
 # These stand in place of a shape, and time replays. Each has the function that judges them, and the words that may follow.
 REPLAYS = {"mixes": (judge_mixes, MIX_WORDS), "nodes": (judge_queues, NODES_WORDS), "pairs": (judge_pairs, PAIRS_WORDS)}
 REPLAYS["bulk"] = (judge_bulk, BULK_WORDS)
+REPLAYS["reads"] = (judge_reads, READS_WORDS)
 REPLAYS["store"] = (judge_store, [])
 REPLAYS["monitoring"] = (judge_monitoring, [])
 WORDS = {"Shapes": [*SHAPES, *REPLAYS], "Features": FEATURES, "Events": EVENTS}

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from bench.figures import ROOT
-from bench.growth import bulk, mixes, nodes, pairs
+from bench.growth import bulk, mixes, nodes, pairs, reads
 from bench.growth.__main__ import confirmed, count_lines, judge
 from bench.growth.loads import EVENTS, FEATURES, SHAPES, draws
 
@@ -85,6 +85,26 @@ def test_each_batch_queue_is_timed_at_two_sizes():
 def test_a_bulk_operation_fails_if_its_cpu_time_grows_faster_than_its_objects(monkeypatch, exponent, has_passed):
     monkeypatch.setattr(bulk, "costs_of", lambda row, size, seed: [bulk.Cost("create", size, size**exponent, 0, 0, 0)])
     assert [verdict for verdict, _ in bulk.judge_bulk(["claims"], None, seed=1)] == [has_passed]
+
+
+@pytest.mark.parametrize(("exponent", "has_passed"), [(0, True), (1, False)])
+def test_a_read_fails_if_its_cost_grows_with_the_trace(monkeypatch, exponent, has_passed):
+    monkeypatch.setattr(reads, "median_costs_ns", lambda caller, job_count, seed: {"QueueState.waiting": 100 * job_count**exponent})
+    assert [verdict for verdict, _ in reads.judge_reads(["rank"], 100, seed=1)] == [has_passed]
+
+
+@pytest.mark.parametrize(
+    ("caller", "name"),
+    [
+        ("rank", "QueuedJobs.request('gpu')"),
+        ("job_decisions", "QueueState.running"),
+        ("policy", "Decision.free('cpu')"),
+        ("policy_behind_queue", "Decision.pod_rows"),
+        ("allocator", "AllocationDecision.allowed"),
+    ],
+)
+def test_each_caller_reads_what_it_is_shown(caller, name):
+    assert name in reads.median_costs_ns(caller, 20, seed=1)
 
 
 def test_a_pair_is_named_if_its_cost_grows_with_the_nodes(monkeypatch):

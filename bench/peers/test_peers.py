@@ -43,8 +43,8 @@ def test_the_srtf_loop_ends_each_job_when_a_replay_does():
     assert len(philly.srtf_seconds(trace, node_count=24, rounds=1)[1]) == 1
 
 
-def test_the_loops_of_dominant_resource_fairness_start_each_job_at_the_same_time():
-    assert len(list(fair_share.measure(scale=0.1, rounds=1))) == 4
+def test_the_loops_of_fair_share_start_each_job_at_the_same_time():
+    assert len(list(fair_share.measure(scale=0.1, rounds=1))) == 5
 
 
 def test_the_plain_environment_leads_to_the_same_actions():
