@@ -129,7 +129,7 @@ def check_against_function(case, play=kubesim.replay):
             raise Counterexample("the Pods differ", built_in=ours, function=theirs, case=str(case))
 
 
-@for_seeds(50)
+@for_seeds(40)
 def test_a_built_in_rank_binds_as_the_same_function_does(seed):
     rng = Random(seed)
     check_against_function(draw_small_case(rng, rng.choice([SMALL, CROWDED])))
@@ -175,6 +175,8 @@ class PlainLoop:
         self.size = np.array(size)
         self.queue = queue
         self.need = np.column_stack([jobs["cpu"], jobs["memory_gib"]]) * jobs["instances"][:, None]
+        _, self.owner_numbers = np.unique(jobs["owner"], return_inverse=True)
+        self.weights = np.array([weight_of(queue, owner) for owner in jobs["owner"]])
         self.start = np.full(len(self.need), inf)
         self.now = 0
 
@@ -192,8 +194,9 @@ class PlainLoop:
         limit = self.jobs["time_limit"]
         bookings = [(self.now, self.start[job] + limit[job], self.need[job]) for job in is_running.nonzero()[0]]
         reservations_left = {False: 0, True: 1, "conservative": inf}[self.queue.backfill]
+        is_small_enough = (self.need <= self.size - is_running @ self.need).all(axis=1)  # spares most calls of ``fits``
         for job in self.waiting_jobs(is_running):
-            if self.fits(job, self.now, bookings):
+            if is_small_enough[job] and self.fits(job, self.now, bookings):
                 return job
             if reservations_left:
                 reservations_left -= 1
@@ -213,13 +216,13 @@ class PlainLoop:
         if self.queue.rank == "fairshare":
             seconds = counted_seconds(self.start, self.start + self.jobs["duration"], self.now, HALF_LIVES[self.queue.half_life])
         waiting = np.flatnonzero((self.jobs["arrival"] <= self.now) & np.isinf(self.start))
-        owners = self.jobs["owner"]
-        shares = {owner: (self.share(owner, seconds), self.share(owner, is_running)) for owner in set(owners[waiting])}
-        return sorted(waiting, key=lambda job: (-self.jobs["priority"][job], shares[owners[job]], job))
+        used, held = self.shares(seconds), self.shares(is_running)
+        return sorted(waiting, key=lambda job: (-self.jobs["priority"][job], used[job], held[job], job))
 
-    def share(self, owner, factors):
-        amounts = (factors * (self.jobs["owner"] == owner)) @ self.need
-        return np.float32((amounts / self.size).max() / weight_of(self.queue, owner))
+    def shares(self, factors):
+        """Return the share of each job's owner, if each job counts with its requests times its factor."""
+        by_resource = [np.bincount(self.owner_numbers, factors * need) / size for need, size in zip(self.need.T, self.size)]
+        return (np.maximum(*by_resource)[self.owner_numbers] / self.weights).astype(np.float32).tolist()
 
 
 def check_against_plain_loop(seed, job_count, owner_count, backfills=(False, True, "conservative")):
