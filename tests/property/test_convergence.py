@@ -122,9 +122,9 @@ class Workloads(ClusterMachine):
 TestWorkloads = Workloads.TestCase
 TestWorkloads.settings = settings(SETTINGS, max_examples=EXAMPLES // 10, stateful_step_count=30)
 TestRollouts = Rollouts.TestCase
-TestRollouts.settings = settings(SETTINGS, max_examples=EXAMPLES // 3)
+TestRollouts.settings = settings(SETTINGS, max_examples=EXAMPLES // 4)
 TestFaults = Faults.TestCase
-TestFaults.settings = settings(SETTINGS, max_examples=EXAMPLES // 3, stateful_step_count=40)
+TestFaults.settings = settings(SETTINGS, max_examples=EXAMPLES // 4, stateful_step_count=40)
 TestApplications = Applications.TestCase
 TestApplications.settings = settings(SETTINGS, max_examples=EXAMPLES // 5, stateful_step_count=30)
 

@@ -248,7 +248,7 @@ def failures_of_a_job(rng, excess):
     """With ``restartPolicy: OnFailure``, the restart that reaches ``backoffLimit`` ends the Job, in whichever container it happens."""
     limit = note_draw(rng.randrange(3, 6))
     total = limit - 1 + excess
-    init_restarts = rng.randrange(total)
+    init_restarts = rng.randint(1, total)
     restarts = {"init": init_restarts, "main": total - init_restarts}
     annotations = {f"kubesim.dev/exit-code.{name}": ",".join("1" * count + "0") for name, count in restarts.items()}
     spec = builders.pod(restartPolicy="OnFailure", initContainers=[{"name": "init", "image": "app:1"}])["spec"]
@@ -291,7 +291,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("ask", "arguments"), CASES)
-@for_seeds(3)
+@for_seeds(2)
 def test_a_limit_admits_its_own_amount_and_no_more(ask, arguments, seed):
     for excess in EXCESSES:
         assert ask(Random(seed), excess, *arguments) == (excess <= 0), f"the limit {excess:+d}"

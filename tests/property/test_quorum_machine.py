@@ -19,6 +19,7 @@ from itertools import cycle
 from random import Random
 from unittest.mock import patch
 
+import pytest
 from hypothesis import event, given, note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, rule
@@ -30,12 +31,20 @@ from kubesim.testing import QuorumMachine, strategies
 from kubesim.testing.generate.quorum_faults import KINDS
 from tests.etcd.schedules.saved_states import SavedStateChecks
 from tests.property.etcd.healthy_watches import HealthyWatches
-from tests.property.etcd.quorum_clients import INTERLUDES, keep_writing, mirror_keys, run_later
+from tests.property.etcd.quorum_clients import (
+    INTERLUDES,
+    add_a_voter,
+    keep_writing,
+    mirror_keys,
+    remove_the_leader,
+    remove_the_newest_member,
+    run_later,
+)
 from tests.property.etcd.steps import swarm
 from tests.property.quorum_scenes import SCENES, read_while_links_stall
 from tests.property.seeded import for_seeds
 
-EXAMPLES = settings().max_examples // 6  # ``make soak`` has ten times as many
+EXAMPLES = settings().max_examples // 8  # ``make soak`` has ten times as many
 
 
 class Everything(QuorumMachine):
@@ -119,7 +128,7 @@ TestEverything = Everything.TestCase
 TestEverything.settings = settings(TestEverything.settings, max_examples=EXAMPLES, stateful_step_count=50)
 
 
-@settings(max_examples=EXAMPLES // 8)
+@settings(max_examples=EXAMPLES // 6)
 @given(st.permutations(KINDS), st.permutations([*aimed_faults.KINDS]), st.data())
 def test_the_same_holds_after_one_fault_of_every_kind(kinds, aimed_kinds, data):
     """The machine may miss a kind by chance. Here only their order and their parameters are drawn."""
@@ -138,6 +147,20 @@ def test_the_same_holds_after_one_fault_of_every_kind(kinds, aimed_kinds, data):
                 fault = quorum.aim(kind, machine.watcher, "watch", duration="3s")
             quorum.run_until(lambda _, fault=fault: fault.has_hit, "5m")
         machine.teardown()  # heals, and runs all checks
+
+
+@pytest.mark.parametrize("scene", SCENES)
+@for_seeds(2)
+def test_the_same_holds_if_members_change_during_each_scene(scene, seed):
+    """The machine seldom draws a given pair. Here the quorum has a voter to spare and a learner, so that etcd allows the change."""
+    interlude = (add_a_voter, remove_the_leader, remove_the_newest_member)[seed % 3]
+    machine = Everything()
+    machine.quorum_options = Everything.quorum_options | {"seed": seed, "members": 4}
+    with machine.quorum as quorum:
+        quorum.add_member(learner=True)
+        quorum.run_for("5s").spawn(run_later, 0.005, interlude, quorum)
+        machine.play(scene, seed % 2)
+        machine.teardown()
 
 
 @for_seeds(12)

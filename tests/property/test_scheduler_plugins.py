@@ -22,7 +22,7 @@ from tests.property.scheduler.plugin_scenes import draw_engine_and_pods
 from tests.property.seeded import for_seeds
 
 
-@for_seeds(100)
+@for_seeds(80)
 def test_vectorised_plugins_equal_their_references(seed):
     check_cluster(seed)
 

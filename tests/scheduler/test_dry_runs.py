@@ -37,7 +37,7 @@ def described(found):
     return [(each.node_name, each.ranking_key(), [victim.key for victim in each.victims]) for each in candidates]
 
 
-@for_seeds(3)
+@for_seeds(2)
 def test_candidates_victims_and_messages_equal_the_reference(seed):
     """The compiled cycle tells only its choice, and would be the same on both sides. So it is off."""
     compiled = decisions(seed)

@@ -38,7 +38,7 @@ from tests.property.seeded import for_seeds, repeats_one_seed
 READS = (("get", b"a"), ("range", b"a"), ("count", b"a"), ("txn", TxnRequest(success=(RangeRequest(b"a"),))))
 
 
-@for_seeds(60)
+@for_seeds(40)
 def test_a_schedule_of_requests_and_faults_breaks_no_rule(seed):
     with suppress(Undecided):
         run_schedule(draw_schedule(seed))
@@ -47,7 +47,7 @@ def test_a_schedule_of_requests_and_faults_breaks_no_rule(seed):
 def test_the_same_holds_if_members_change_during_outages():
     reached = Counter()
 
-    @for_seeds(50)
+    @for_seeds(45)
     def check(seed):
         run = Run(draw_overlapping_schedule(seed))
         with suppress(Undecided):

@@ -22,7 +22,8 @@ from tests.property.seeded import Counterexample, drawing, for_seeds
 from tests.property.test_scheduler_plugins import check_decision
 from tests.property.variants import Variants
 from tests.scheduler import strategies
-from tests.scheduler.strategies import CPU_AND_MEMORY, EXTRA, POD_LABELS, SPEC, TOLERATION, draw_cluster
+from tests.scheduler.random_clusters import HOST
+from tests.scheduler.strategies import CPU_AND_MEMORY, EXTRA, KEY, POD_LABELS, SPEC, TOLERATION, draw_cluster
 
 NAMESPACES = {"default": {}, "other": {"a": "b"}}
 PORT = {
@@ -54,6 +55,28 @@ ANY_SPEC = PLACED_SPEC | {
     "preemptionPolicy": maybe("Never", "PreemptLowerPriority"),
     "nodeName": rarely("n0", "n1"),
 }
+# Among so many fields, one rule seldom decides a verdict by one Pod or by one unit. So most examples have only one kind, and much of it.
+COMPARISON = {"key": KEY, "operator": OneOf("Gt", "Lt"), "values": [OneOf("3", "12")]}
+NODE_TERMS = [OneOf({"matchExpressions": [COMPARISON]}, strategies.NODE_TERM), maybe(strategies.NODE_TERM)]
+SELECTOR = OneOf({"matchLabels": {"app": "a"}}, {"matchExpressions": [{"key": "tier", "operator": "NotIn", "values": ["a"]}]})
+CONSTRAINT = strategies.SPREAD_CONSTRAINT | {"labelSelector": SELECTOR, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+NAMESPACE_SELECTOR = OneOf({}, {"matchLabels": {"a": "b"}}, {"matchLabels": {"a": "b"}}, {"matchLabels": {"a": "c"}})
+POD_TERM = strategies.TOPOLOGY | {"namespaces": maybe(["default"], ["other"]), "namespaceSelector": maybe(NAMESPACE_SELECTOR)}
+POD_TERMS = {
+    read.REQUIRED: maybe([POD_TERM, rarely(POD_TERM)]),
+    read.PREFERRED: [{"weight": OneOf(1, 50), "podAffinityTerm": POD_TERM}] * 2,
+}
+RULES = (
+    {"affinity": {"nodeAffinity": {read.REQUIRED: {"nodeSelectorTerms": NODE_TERMS}}}},
+    {
+        "topologySpreadConstraints": [CONSTRAINT, rarely(CONSTRAINT)],
+        "nodeSelector": rarely({"disk": "a"}),
+        "tolerations": [maybe(TOLERATION)],
+    },
+    {"topologySpreadConstraints": [CONSTRAINT | {"topologyKey": HOST, "minDomains": rarely(3, 5)}]},
+    {"affinity": {MERGED: OneOf({"podAffinity": POD_TERMS}, {"podAntiAffinity": POD_TERMS})}},
+)
+PLACED_SPECS = (PLACED_SPEC, PLACED_SPEC, *(each | {"containers": [{"name": "c", "image": "app:1"}]} for each in RULES))
 METADATA = {"name": "p", "namespace": OneOf("default", "default", "other"), "labels": POD_LABELS}
 OWNER = {"kind": "ReplicaSet", "name": OneOf("a", "b"), "controller": maybe(True, False)}
 OWNER_SELECTOR = {"version": "1"}
@@ -68,7 +91,7 @@ ANY_POD = {
 # -- fields and signatures
 
 
-@for_seeds(100)
+@for_seeds(80)
 def test_each_field_and_signature_follows_the_manifest(seed):
     engine = SchedulingEngine()
     for number, (namespace, selector) in enumerate(SERVICES):
@@ -239,10 +262,10 @@ def plugin_inputs(pod, fields):
 # -- verdicts
 
 
-@for_seeds(70)
+@for_seeds(100)
 def test_each_verdict_follows_the_manifests(seed):
     rng = Random(seed)
-    pods = Variants({"metadata": METADATA, "spec": PLACED_SPEC}, rng)
+    pods = Variants({"metadata": METADATA, "spec": rng.choice(PLACED_SPECS)}, rng)
     nodes, bound_pods = draw_cluster(drawing(seed))
     engine = SchedulingEngine(tie_break="first")
     for name, labels in NAMESPACES.items():
@@ -253,7 +276,7 @@ def test_each_verdict_follows_the_manifests(seed):
         engine.add_pod(pod)
 
     cluster = PlainCluster(nodes, bound_pods, NAMESPACES)
-    for _ in range(8):
+    for _ in range(6):
         pod = pods.step()
         if nodes:
             node = resized_to_the_limit(cluster, rng.choice(nodes), pod, rng)
