@@ -65,7 +65,9 @@ class LocalControlPlane:
     _awaiting_restart: list[str] = field(default_factory=list)  # the names of crashed components
     _outage_since_ns: int | None = None
     after_outage: list[Callable[[], object]] = field(default_factory=list, init=False)  # each is called once, when the outage ends
-    on_scheduler_restart: list[Callable[[], object]] = field(default_factory=list, init=False)
+    is_scheduler_paused: bool = field(default=False, init=False)
+    on_scheduler_outage: list[Callable[[], object]] = field(default_factory=list, init=False)  # called when that has changed
+    scheduler_survives_crash: Callable[[], bool] | None = field(default=None, init=False)  # if it says so, a crash is a pause
     horizon_ns: int | None = None  # unused, since there are no elections
 
     def __post_init__(self) -> None:
@@ -143,6 +145,8 @@ class LocalControlPlane:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:
             return self.pause(component, host)
+        if component == "kube-scheduler" and self.scheduler_survives_crash is not None and self.scheduler_survives_crash():
+            return self.pause(component, host)
         # Kill it even if it has crashed already: kubesim's self-tests may have started a replacement in the meantime.
         self._kill(component)
         # ``hold(key, begin, undo)`` marks a fault as active, and returns the function that ends it. Equal faults may overlap.
@@ -171,8 +175,6 @@ class LocalControlPlane:
             self.usage.connect(self.controllers)
         else:
             self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links, self.scheduler.preemptions, self.usage)
-            for callback in self.on_scheduler_restart:
-                callback()
 
     def pause(self, component: str, host: str) -> Undo:
         """Suspend a component's requests and watch events; return the function that resumes them."""
@@ -192,6 +194,10 @@ class LocalControlPlane:
         for component in list(self._awaiting_restart):
             if (CRASHED, component) not in self._active_faults and not self._is_paused(component):
                 self._restart(component)
+        if self.is_scheduler_paused != self._is_paused("kube-scheduler"):
+            self.is_scheduler_paused = not self.is_scheduler_paused
+            for callback in self.on_scheduler_outage:
+                callback()
         while self.after_outage and not self.has_outage:
             self.after_outage.pop(0)()
 

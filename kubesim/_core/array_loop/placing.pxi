@@ -6,6 +6,7 @@
 # The scheduler places gangs this way. A *batch queue*, which holds jobs back and decides when each starts, asks for a *trial*, which
 # uses up no random numbers. A trial may have *limits*: an int64 array that says how many Pods of the unit each row may take.
 # For example, with the limits [0, 2, 1], a gang of three must put two Pods on row 1 and one on row 2, however well row 0 scores.
+# If it matters which Pod goes where, the limits are instead a list with the row of each Pod.
 #
 # A Pod is an index into the trace, and a unit has the ``size`` Pods from ``first_pod`` on. An array in ``_N`` has an entry per row, and one
 # in ``_P`` per Pod. A set of rows (suffix ``_B``) has a bit per row, in one word for each *block* of 64 rows.
@@ -77,6 +78,8 @@ cdef class Placer:
         next sample for ``percentageOfNodesToScore`` begins. Both are restored, so that a trial that is undone affects no later choice.
         """
         cdef Py_ssize_t member
+        if isinstance(limits, list):
+            return self.place_on_rows(shape, first_pod, limits)
         if limits is not None:
             self.read_limits(limits)
         # ``prepare`` creates the stream if this is its first use. The stream stays None if ties always go to the first row.
@@ -95,29 +98,24 @@ cdef class Placer:
                 self.taken_N[(<Placement *> self.placed.first)[member].row] = 0
         return fits
 
-    cdef list rows_on_trial(self, Py_ssize_t first_pod, limits):
-        """Return the rows that the scheduler would give the Pods of a unit, or [] if it does not fit. Nothing changes."""
-        cdef Py_ssize_t member
-        cdef Py_ssize_t size = self.view.unit_size(self.view.job_of(first_pod))
+    cdef bint place_on_rows(self, Shape *shape, Py_ssize_t first_pod, list rows) except -1:
+        """As ``place``, but with a given row for each Pod."""
+        cdef Py_ssize_t pod, row
+        for pod, row in enumerate(rows, first_pod):
+            self.view.read_requests(shape, pod)
+            if not self.nodes.fits(row, shape):
+                return False
+            self.nodes.count_pod(row, shape, 1)
+            append[Placement](&self.placed, Placement(row))
+        return True
+
+    cdef bint fits_on_trial(self, Py_ssize_t first_pod, limits) except -1:
+        """Return whether the scheduler would find a row for each Pod of a unit. Nothing changes."""
         cdef Shape shape
-        cdef list rows = []
         self.view.read_shape(&shape, first_pod)
-        if self.place_on_trial(&shape, first_pod, size, limits):
-            rows = [(<Placement *> self.placed.first)[member].row for member in range(size)]
+        cdef bint fits = self.place_on_trial(&shape, first_pod, self.view.unit_size(self.view.job_of(first_pod)), limits)
         self.undo(&shape, first_pod)
-        return rows
-
-    cdef int count_pods(self, list pods, const int64_t[::1] row_P, int sign) except -1:
-        """Count running Pods on their rows, or with a ``sign`` of -1 take them off.
-
-        A batch queue thus tests whether a unit would fit after ``pods`` have ended. ``row_P`` has each Pod's row, or NO_ROW if it has none.
-        """
-        cdef Py_ssize_t pod
-        cdef Shape shape
-        for pod in pods:
-            if row_P[pod] != NO_ROW:
-                self.view.read_shape(&shape, pod)
-                self.nodes.count_pod(row_P[pod], &shape, sign)
+        return fits
 
     cdef int read_limits(self, limits) except -1:
         """Begin a trial within ``limits``, which the caller keeps alive."""

@@ -11,11 +11,13 @@ Jobs and Pods are identified by their index in the trace, and a node by its *row
 The suffix of an array names its axes: J jobs, P Pods, N nodes, R resources, and Q the jobs of one decision. ENDLESS is the time "never".
 
 ``Jobs`` has the state of each unit, and ``NodeResources`` what is free on each node. All parts read these two, and only the ``Dispatcher``
-changes them. It asks a ``Strategy`` what to do next, and carries that out.
+changes them. It asks a ``Strategy`` what to do next, and carries that out. Wherever the Pods of a gang differ in size, packing.pxi finds
+their nodes.
 
 Indexes spare a decision most nodes: ``TimelineSearch`` stands in for the searches of ``Timeline``, and ``SparsePlan`` for ``Plan``.
 ``LastingMisfits`` spares that plan most waiting jobs. They serve both loops of a replay. The *plain search* without them is their reference
 in tests/property/studies/test_queue_indexes.py.
 
-``kubesim.studies.replay.batch`` builds its inputs. The reference implementation is tests/studies/textbook.py.
+``kubesim.studies.replay.batch`` builds its inputs. The reference implementation is tests/studies/textbook.py, and
+tests/property/test_queue_guarantees.py checks what the queues promise.
 """

@@ -12,6 +12,7 @@ PRIORITY_LAST: int
 
 class Dispatcher(PolledQueue):
     pauses: bool
+    lacks_scheduler: bool
     stalls: object
     demand: object
     holdings_read: set[str] | None

@@ -29,7 +29,7 @@ from kubesim._core.batch.node_resources cimport NodeResources
 from kubesim._core.batch.polled cimport PolledQueue
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.shares cimport FairShares
-from kubesim._core.batch.strategy cimport FINISH, REJECT, REPEAT, START_WITHIN_LIMITS, SUSPEND, Action, Strategy
+from kubesim._core.batch.strategy cimport FINISH, REJECT, REPEAT, START, START_WITHIN_LIMITS, SUSPEND, Action, Strategy
 from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT, JobFeed
@@ -75,6 +75,7 @@ cdef class Dispatcher(PolledQueue):
         start_count: How often a unit has started.
         pauses: If true, the user makes the decisions: the simulation stops whenever a job can start, until ``resume`` or ``skip``.
         is_paused: Whether the simulation is stopped at such a decision.
+        lacks_scheduler: Set during an outage of the scheduler, when nothing could start. Call ``on_nodes_change`` after it.
     """
 
     cdef JobFeed player
@@ -116,6 +117,7 @@ cdef class Dispatcher(PolledQueue):
     cdef readonly int64_t start_count
     cdef public bint pauses
     cdef readonly bint is_paused
+    cdef public bint lacks_scheduler
 
     def __init__(self, player, Strategy strategy not None, Quota quota, nodes, timing, bint is_polled=False, FairShares shares=None):
         self.is_polled = is_polled
@@ -333,6 +335,8 @@ cdef class Dispatcher(PolledQueue):
         """Begin or continue a decision, and carry out its next action."""
         self.is_step_scheduled = False
         self.is_step_due = False
+        if self.lacks_scheduler:
+            return 0
         if self.released_unit >= 0 and self.jobs.state_P[self.released_unit] == SUBMITTED:
             # The scheduler did not place the previous unit. It stays SUBMITTED, and is not released again.
             self.restart_count += self.has_suspended
@@ -407,10 +411,15 @@ cdef class Dispatcher(PolledQueue):
             self.schedule_step()
             self.player.reject(self.jobs.job_P[action.unit])
         else:
-            self.release(action.unit, self.strategy.limit_N if action.verb == START_WITHIN_LIMITS else None)
+            self.release(action.unit, self.limits_of(action))
             self.released_unit = action.unit
             self.step_after(self.placement_ns(action.unit))
         return 0
+
+    cdef inline object limits_of(self, Action start):
+        if start.verb == START:
+            return None
+        return self.strategy.limit_N if start.verb == START_WITHIN_LIMITS else self.strategy.rows
 
     cdef inline int64_t placement_ns(self, Py_ssize_t unit) noexcept:
         """Return the time for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
@@ -447,13 +456,13 @@ cdef class Dispatcher(PolledQueue):
         self.deferred_jobs.clear()
         return 0
 
-    cdef int release(self, Py_ssize_t unit, limit_N) except -1:
-        """Hand a unit to the scheduler. ``limit_N``, unless None, is the most Pods of the unit that each node may get."""
+    cdef int release(self, Py_ssize_t unit, limits) except -1:
+        """Hand a unit to the scheduler. ``limits``, unless None, restrict its nodes as in ``Player.confine``."""
         if self.demand is not None:
             self.demand.withdraw(unit)
         self.set_state(unit, SUBMITTED)
-        if limit_N is not None:
-            self.player.confine(unit, limit_N.copy())
+        if limits is not None:
+            self.player.confine(unit, limits.copy())
         if self.forbidden and unit in self.forbidden:  # it has its Pods already
             return self.allow_placement(unit)
         self.player.release(unit)

@@ -7,8 +7,9 @@ After a unit that does not fit (a *blocked* unit), a blocking queue stops, and a
 unit gets a reservation, which later units must not delay.
 
 A *verdict* says where a unit may start now: NOWHERE, ANYWHERE, or WITHIN_LIMITS, which caps its Pods on each node at ``limit_N``. It comes
-from the free amounts first, then from the reservations, and last from a trial if the unit needs one. A *misfit* is a job whose requests
-are already known not to fit. A ``lower`` request treats all Pods of a unit as its smallest.
+from the free amounts first, then from the reservations, and last from a trial if the unit needs one. A gang of unequal Pods that fails
+there may still fit ON_ROWS, with a node for each Pod. A *misfit* is a job whose requests are already known not to fit. A ``lower`` request
+treats all Pods of a unit as its smallest.
 
 The ``phase`` of a decision is normally SCANNING, and then OVER. In a stepped replay the user may *choose* the job that starts. The phase is
 then TRYING_CHOICE, and IN_CHOICE once a unit of that job has started. Such a decision starts no other job, and ends with REPEAT, so that
@@ -21,9 +22,13 @@ from cpython.mem cimport PyMem_Free
 from kubesim._core.batch.bit_set cimport next_member
 from kubesim._core.batch.jobs cimport WAITING, size_of
 from kubesim._core.batch.memory cimport zeroed
-from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, ON_ROWS, WITHIN_LIMITS, UnitRequest, is_unequal
 from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.strategy cimport FINISH, REPEAT, START, START_WITHIN_LIMITS, Action, FitTest, is_misfit
+from kubesim._core.batch.quota cimport NO_CLAIM
+from kubesim._core.batch.strategy cimport (
+    FINISH, REPEAT, START, START_ON_ROWS, START_WITHIN_LIMITS, TRIAL_ALWAYS, Action, FitTest, is_misfit,
+)
+from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
 
@@ -63,7 +68,7 @@ cdef class InOrderStrategy(Strategy):
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         self.order.job_filter.shorten(job, self.jobs.estimate_ns_P[unit])
         if self.quota is not None:
-            self.quota.set_charged(job, self.jobs.active_J[job] > 0)
+            update_quota(self, job)
         return self.order.update(job, self.jobs.queued_J[job] > 0)
 
     cdef int pod_added(self, Py_ssize_t pod, int64_t now_ns) except -1:
@@ -124,12 +129,42 @@ cdef class InOrderStrategy(Strategy):
             if verdict != NOWHERE:
                 if self.phase == TRYING_CHOICE:
                     self.phase = IN_CHOICE
-                self.scan.note_less_free()
-                return Action(START if verdict == ANYWHERE else START_WITHIN_LIMITS, unit)
+                return start(self, unit, verdict)
             if self.phase == IN_CHOICE:
                 break
             block(self, unit)
         return Action(REPEAT if self.phase == IN_CHOICE else FINISH, self.first_blocked)
+
+
+cdef inline Action start(InOrderStrategy self, Py_ssize_t unit, int verdict) except *:
+    """Return the action that starts a unit where its verdict allows."""
+    self.scan.note_less_free()
+    if self.quota is not None and self.reservations is not None:
+        grant_claims(self)
+    if verdict == ON_ROWS:
+        return Action(START_ON_ROWS, unit)
+    return Action(START if verdict == ANYWHERE else START_WITHIN_LIMITS, unit)
+
+
+cdef int grant_claims(InOrderStrategy self) except -1:
+    """Let the jobs that are about to be overtaken keep their reservations, even if their quota is taken in the meantime."""
+    cdef Py_ssize_t job
+    for job in self.reservations.promised:
+        self.quota.grant_claim(job)
+        self.order.update(job, is_member=True)  # the order has the job's demand, which now counts as 0
+    self.reservations.promised.clear()
+    return 0
+
+
+cdef int update_quota(InOrderStrategy self, Py_ssize_t job) except -1:
+    """Charge a job for as long as it has a Pod, and end its claim once it no longer waits."""
+    cdef bint is_charged = self.jobs.active_J[job] > 0
+    self.quota.set_charged(job, is_charged)
+    if not self.jobs.queued_J[job]:
+        self.quota.claim_J[job] = NO_CLAIM
+    if self.reservations is not None and not is_charged:
+        self.reservations.quotas.expect_release(job, -1)
+    return 0
 
 
 cdef inline int go_to_front(InOrderStrategy self, int64_t now_ns) except -1:
@@ -177,7 +212,7 @@ cdef inline bint can_start_now(InOrderStrategy self, Py_ssize_t job) except -1:
     if self.jobs.state_P[unit] == WAITING and not self.fit.needs_trial_J[job]:
         return shape_fits(self, job) and is_admitted(self, job, unit)
     unit = self.jobs.next_queued(job, start=0)
-    return is_admitted(self, job, unit) and self.fit.fits_now(unit)
+    return is_admitted(self, job, unit) and self.fit.can_place(unit)
 
 
 cdef bint can_preempt(InOrderStrategy self, Py_ssize_t job) except -1:
@@ -186,7 +221,7 @@ cdef bint can_preempt(InOrderStrategy self, Py_ssize_t job) except -1:
         return False
     cdef Py_ssize_t unit = self.jobs.next_queued(job, start=0)
     cdef UnitRequest lower = self.resources.minimum_request(unit)
-    return is_admitted(self, job, unit) and has_victims(self, job, &lower)
+    return is_admitted(self, job, unit) and has_victims(self, unit, &lower)
 
 
 cdef inline bint is_admitted(InOrderStrategy self, Py_ssize_t job, Py_ssize_t unit) except -1:
@@ -219,9 +254,14 @@ cdef Py_ssize_t next_unit(InOrderStrategy self) except -2:
 cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
     """Record that a unit of the current job cannot start now."""
     self.scan.note_blocked(self.job)
+    if self.quota is not None and has_lost_quota(self):
+        self.job = -1
+        return 0
     # From here on the scan may leave out misfits. With backfilling it must first have found a unit that gets a reservation.
     if self.reservations is None or self.reservations.add(unit):
         self.scan.skip_misfits()
+    else:
+        self.scan.skip_kept_out()
     if self.first_blocked < 0:
         self.first_blocked = unit
     if not reserves_for_all(self):
@@ -230,10 +270,18 @@ cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
     return 0
 
 
+cdef bint has_lost_quota(InOrderStrategy self) except -1:
+    """Return whether the current job has a claim on a quota that jobs without an end have taken. It then blocks nothing."""
+    if not self.quota.claim_J[self.job]:
+        return False
+    return self.reservations.quotas.earliest(self.job, self.reservations.timeline.now_ns, length_ns=1) == ENDLESS
+
+
 cdef int where_to_start(InOrderStrategy self, Py_ssize_t unit) except -1:
-    """Return where a unit of the current job may start now: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``."""
+    """Return where a unit of the current job may start now: NOWHERE, ANYWHERE, WITHIN_LIMITS of ``limit_N``, or ON_ROWS."""
     # A queued unit that is not WAITING already has Pods, which the scheduler has not bound. It counts as blocked.
-    if self.jobs.state_P[unit] != WAITING or is_misfit(self.misfits, self.job, self.jobs.estimate_ns_P[unit]):
+    # So does one that has only a claim on its quota.
+    if not is_admitted(self, self.job, unit) or is_misfit(self.misfits, self.job, self.jobs.estimate_ns_P[unit]):
         return NOWHERE
     cdef UnitRequest lower = self.resources.minimum_request(unit)
     cdef int verdict = NOWHERE
@@ -242,7 +290,9 @@ cdef int where_to_start(InOrderStrategy self, Py_ssize_t unit) except -1:
     else:
         verdict = ANYWHERE if self.reservations is None else around_reservations(self, unit, &lower)
         verdict = confirm_by_trial(self, unit, verdict)
-    if verdict == NOWHERE and may_preempt(self, &lower):
+        if verdict == NOWHERE and is_unequal(self.resources, unit, &lower):
+            verdict = on_packed_rows(self, unit, &lower)
+    if verdict == NOWHERE and may_preempt(self, unit, &lower):
         self.phase = OVER  # the next decision follows when the preempted Pods have ended
         return ANYWHERE
     return verdict
@@ -256,7 +306,26 @@ cdef int around_reservations(InOrderStrategy self, Py_ssize_t unit, const UnitRe
         self.scan.note_less_free()
     if verdict == NOWHERE:
         self.misfits.add(self.job, self.jobs.estimate_ns_P[unit])
+    elif self.quota is not None and not self.reservations.leaves_quota(unit):  # no misfit: an equal job of another owner may start
+        return NOWHERE
     return verdict
+
+
+cdef int on_packed_rows(InOrderStrategy self, Py_ssize_t unit, const UnitRequest *lower) except -1:
+    """Return ON_ROWS and set ``rows`` if a gang of unequal Pods can start on nodes that the queue chooses. Otherwise return NOWHERE."""
+    cdef Reservations reservations = self.reservations
+    if reservations is None:
+        self.rows = self.fit.packed_rows(unit)
+        return ON_ROWS if self.rows else NOWHERE
+    self.rows = reservations.pack_around(unit, lower)
+    self.scan.note_less_free()  # that may have booked reservations
+    if not self.rows or not reservations.leaves_quota(unit):
+        return NOWHERE
+    if reservations.needs_joint_trial(unit):
+        return ON_ROWS if reservations.passes_joint_trial(unit, self.rows) else NOWHERE
+    if self.fit.needs_trial_J[self.job] == TRIAL_ALWAYS and not self.fit.trials.fits(unit, self.rows):
+        return NOWHERE
+    return ON_ROWS
 
 
 cdef int confirm_by_trial(InOrderStrategy self, Py_ssize_t unit, int verdict) except -1:
@@ -275,14 +344,14 @@ cdef int confirm_by_trial(InOrderStrategy self, Py_ssize_t unit, int verdict) ex
     return verdict if self.fit.trials.fits(unit, limit_N) else NOWHERE
 
 
-cdef bint may_preempt(InOrderStrategy self, const UnitRequest *request) except -1:
+cdef bint may_preempt(InOrderStrategy self, Py_ssize_t unit, const UnitRequest *lower) except -1:
     """Return whether the current job may start by preempting Pods of lower priority, which requires that no unit is blocked before it."""
-    return self.first_blocked < 0 and self.preempts_J[self.job] and has_victims(self, self.job, request)
+    return self.first_blocked < 0 and self.preempts_J[self.job] and has_victims(self, unit, lower)
 
 
-cdef bint has_victims(InOrderStrategy self, Py_ssize_t job, const UnitRequest *request) except -1:
-    """Return whether evicting the Pods of lower priority would make room for a request of a job."""
-    cdef int64_t priority = self.jobs.priority_J[job]
+cdef bint has_victims(InOrderStrategy self, Py_ssize_t unit, const UnitRequest *lower) except -1:
+    """Return whether evicting the Pods of lower priority would make room for a unit."""
+    cdef int64_t priority = self.jobs.priority_J[self.jobs.job_P[unit]]
     if not self.fit.trials.has_pods_below(priority):
         return False
-    return self.resources.fits_after_preemption(request, priority)
+    return self.resources.fits_after_preemption(unit, lower, priority)

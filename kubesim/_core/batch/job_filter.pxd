@@ -12,7 +12,7 @@ from kubesim._core.batch.timeline cimport Timeline
 
 cdef enum:  # what the filter says of a job
     PASSES
-    HELD_BACK  # by a quota or a reservation
+    HELD_BACK  # by a quota, a reservation, or Pods that never end
     TOO_LARGE  # for what is free. This stays true until the job's nodes gain free resources
 
 cdef enum:
@@ -26,14 +26,15 @@ cdef class JobFilter:
     cdef int64_t *profile              # scratch space for ``profile_of``
     cdef Quota quota                   # None without quotas
     cdef bint checks_resources, checks_quota
+    cdef bint checks_final             # whether a job must fit in ``Timeline.final_free_NC``; ``checks_resources`` implies that
     cdef bint may_borrow               # whether a job may use the unused quota of other owners
     cdef int64_t[::1] skipped_O        # equals ``generation`` for an owner whose jobs are all skipped
     cdef int64_t generation            # incremented to clear ``skipped_O`` in O(1)
 
     cdef NodeResources resources
-    cdef bint counts_pods              # whether gangs and shared GPUs are also tested node by node
     cdef Summaries free_now
     cdef Timeline timeline             # None without backfilling
+    cdef Summaries final_free
     cdef int64_t until_reservation_ns  # the time until the first reservation begins
     cdef int64_t *unreserved_NC        # what stays free for longer than that, on the nodes that ``unreserved`` has read
     cdef Py_ssize_t unreserved_bytes
@@ -53,4 +54,4 @@ cdef class JobFilter:
 
 
 cdef inline bint passes_all(JobFilter job_filter) noexcept:
-    return not job_filter.checks_resources and job_filter.quota is None
+    return not (job_filter.checks_resources or job_filter.checks_final) and job_filter.quota is None

@@ -17,5 +17,4 @@ class JobFilter:
         quota: Quota | None,
         resources: NodeResources | None = None,
         timeline: Timeline | None = None,
-        counts_pods: bool = True,
     ) -> None: ...

@@ -39,15 +39,13 @@ cdef class JobFilter:
         quota: How much each owner of jobs may still use; None without quotas.
         resources: What is free on each node; None if the sizes have no columns.
         timeline: The resources that backfilling has reserved for waiting jobs; None without backfilling.
-        counts_pods: Whether to count node by node how many Pods fit, if they belong to a gang or share GPUs.
     """
 
-    def __init__(self, size_JX, Quota quota, NodeResources resources=None, Timeline timeline=None, bint counts_pods=True):
+    def __init__(self, size_JX, Quota quota, NodeResources resources=None, Timeline timeline=None):
         self.size_JX = size_JX
         self.quota = quota
         self.resources = resources
         self.timeline = timeline
-        self.counts_pods = counts_pods
         self.size_width = size_JX.shape[1]
         self.width = self.size_width + (0 if quota is None else quota.width)
         self.profile = <int64_t *> zeroed(self.width * sizeof(int64_t))
@@ -55,6 +53,7 @@ cdef class JobFilter:
             self.free_now = Summaries(resources, size_JX)
         if timeline is not None:
             self.unreserved = Summaries(resources, size_JX)
+            self.final_free = Summaries(resources, size_JX)
         if quota is not None:
             self.skipped_O = np.zeros(quota.left_OK.shape[0], np.int64)
         self.generation = 1  # an owner's jobs are skipped while its entry in ``skipped_O`` equals this number
@@ -67,6 +66,7 @@ cdef class JobFilter:
         """Reset the conditions: stop checking free resources, and stop skipping the owners in ``skipped_O``."""
         self.generation += 1
         self.checks_resources = False
+        self.checks_final = False
         self.checks_quota = checks_quota and self.quota is not None
         self.may_borrow = may_borrow
 
@@ -91,14 +91,15 @@ cdef class JobFilter:
             self.size_JX[job, <int> RUN_TIME_NS] = min(self.size_JX[job, <int> RUN_TIME_NS], run_time_ns)
 
     cdef const int64_t *profile_of(self, Py_ssize_t job) noexcept:
-        """Return a job's profile, which is valid until the next call. A job that already counts against its quota demands no more of it."""
+        """Return a job's profile, which is valid until the next call. A job that has its quota, or a claim on it, demands none."""
         cdef Py_ssize_t column
         if self.quota is None and self.size_width:
             return &self.size_JX[job, 0]
         for column in range(self.size_width):
             self.profile[column] = self.size_JX[job, column]
+        cdef bint has_demand = self.quota is not None and not (self.quota.is_charged(job) or self.quota.claim_J[job])
         for column in range(self.width - self.size_width):
-            self.profile[self.size_width + column] = 0 if self.quota.is_charged(job) else self.quota.demand_JK[job, column]
+            self.profile[self.size_width + column] = self.quota.demand_JK[job, column] if has_demand else 0
         return self.profile
 
     cdef int judge(self, const int64_t *profile, Py_ssize_t owner, Py_ssize_t partition) except -1:
@@ -110,8 +111,10 @@ cdef class JobFilter:
             return HELD_BACK
         if self.checks_quota and not self.quota.covers(profile + self.size_width, owner, self.may_borrow):
             return HELD_BACK
-        if not self.checks_resources or partition == SEVERAL:
+        if partition == SEVERAL:
             return PASSES
+        if not self.checks_resources:
+            return HELD_BACK if self.checks_final and not fits_finally(self, profile, partition) else PASSES
         if not fits_now(self, profile, partition):
             return TOO_LARGE
         # Backfilling reserves resources for a waiting job from some future time. Only a job that ends by then may use them.
@@ -121,7 +124,7 @@ cdef class JobFilter:
 
     cdef int judge_job(self, Py_ssize_t job) except -1:
         cdef Py_ssize_t owner = SEVERAL if self.quota is None else self.quota.owner_J[job]
-        cdef Py_ssize_t partition = partition_of(self.resources, job) if self.checks_resources else SEVERAL
+        cdef Py_ssize_t partition = partition_of(self.resources, job) if self.checks_resources or self.checks_final else SEVERAL
         return self.judge(self.profile_of(job), owner, partition)
 
 
@@ -145,9 +148,17 @@ cdef inline bint fits_unreserved(JobFilter self, const int64_t *size, Py_ssize_t
     return may_hold(summary, size) and fits_node_by_node(self, size, summary, self.unreserved_NC)
 
 
+cdef bint fits_finally(JobFilter self, const int64_t *size, Py_ssize_t partition) except -1:
+    cdef const Summary *summary = &self.final_free.items[partition]
+    cdef const int64_t *free_NC = &self.timeline.final_free_NC[0, 0]
+    if summary.version != self.timeline.final_version:
+        self.final_free.read(partition, free_NC, self.timeline.final_version)
+    return may_hold(summary, size) and fits_node_by_node(self, size, summary, free_NC)
+
+
 cdef inline bint prefers_nodes(JobFilter self, const int64_t *size, Py_ssize_t partition) noexcept:
     """Return whether it is too early for a new summary. A short queue asks only a few questions before the nodes change again."""
-    if not self.resources.is_indexed or not self.counts_pods:
+    if not self.resources.is_indexed:
         return False
     cdef int64_t question_count = self.asked_count + size[<int> POD_COUNT]
     return ASKED_ROWS_MIN + question_count * ROWS_PER_QUESTION <= self.resources.partitions.items[partition].row_count
@@ -200,7 +211,7 @@ cdef int read_unreserved(JobFilter self, Py_ssize_t partition) except -1:
 
 cdef inline bint fits_node_by_node(JobFilter self, const int64_t *size, const Summary *summary, const int64_t *free_NC) noexcept:
     """Test what a summary cannot show: whether the free amounts are too scattered over the nodes for a gang, or over a node's GPUs."""
-    if (size[<int> POD_COUNT] == 1 and not size[<int> GPU_MILLI]) or not self.counts_pods:
+    if size[<int> POD_COUNT] == 1 and not size[<int> GPU_MILLI]:
         return True
     cdef Partition usable
     usable.rows = summary.usable_rows

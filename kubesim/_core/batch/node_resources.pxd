@@ -3,6 +3,7 @@
 # Array suffixes: J jobs, P Pods, N nodes, R resources, C columns (the resources, then individual GPUs), M distinct sets of allowed nodes.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
+from libc.string cimport memcmp
 
 from kubesim._core.batch.fronts cimport Front
 from kubesim._core.batch.jobs cimport Jobs
@@ -11,8 +12,11 @@ from kubesim._core.batch.partitions cimport Partition, Partitions
 cdef enum:
     WHOLE_GPU = 1000  # thousandths of one GPU
 
-cdef enum:  # where a unit may start; WITHIN_LIMITS means with a limit on its Pods on each node
-    NOWHERE, ANYWHERE, WITHIN_LIMITS
+cdef enum:  # where a unit may start
+    NOWHERE
+    ANYWHERE
+    WITHIN_LIMITS  # with a limit on its Pods on each node
+    ON_ROWS        # with a given node for each Pod
 
 
 cdef struct UnitRequest:  # what a unit requests, treating all its Pods as identical
@@ -33,7 +37,7 @@ cdef struct ShortcutCounts:  # how often each shortcut was taken, so that a test
     int64_t scanned_reservations, indexed_reservations, limits_from_bookings
     int64_t indexed_victims, spared_jobs, displacing_gangs, repeated_plans, dropped_indexes
     int64_t lasting_misfits, revived_misfits, searched_gains, unread_nodes
-    int64_t rebuilt_trees, set_back_residents, near_misfits, planned_siblings
+    int64_t rebuilt_trees, set_back_residents, near_misfits, planned_siblings, packed_gangs
 
 
 @cython.final
@@ -42,7 +46,7 @@ cdef class NodeResources:
     cdef Py_ssize_t row_count, resource_count, width  # N, R and C
     cdef int64_t[:, ::1] size_NC, free_NC  # each node's capacity, and what is free of it
     cdef int64_t layout_version           # counts the calls of ``resize``
-    cdef int64_t[:, ::1] scratch_NC       # scratch space for ``fits_after_preemption``
+    cdef int64_t[:, ::1] scratch_NC       # scratch space for the amounts that a caller passes to ``holds`` or ``pack``
 
     # What the jobs request:
     cdef int64_t[:, ::1] request_PR
@@ -72,24 +76,54 @@ cdef class NodeResources:
 
     cdef UnitRequest request_like(self, Py_ssize_t unit, Py_ssize_t pod) noexcept
     cdef UnitRequest minimum_request(self, Py_ssize_t unit) noexcept
-    cdef UnitRequest upper_request(self, Py_ssize_t unit) noexcept
     cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept
     cdef void copy_request(self, Py_ssize_t source, Py_ssize_t pod) noexcept
     cdef bint fits(self, const int64_t *amounts_NC, const UnitRequest *request) noexcept
     cdef Py_ssize_t next_with_room(self, const UnitRequest *request, Py_ssize_t position) noexcept
     cdef bint fits_now(self, const UnitRequest *request) noexcept
     cdef bint fits_free(self, Py_ssize_t unit, const UnitRequest *lower) noexcept
-    cdef bint fits_after_preemption(self, const UnitRequest *request, int64_t priority) except -1
+    cdef list pack(self, const int64_t *room_NC, Py_ssize_t unit, const UnitRequest *lower, bint prefers_full=*)
+    cdef bint fits_after_preemption(self, Py_ssize_t unit, const UnitRequest *lower, int64_t priority) except -1
     cdef const int64_t *usage_of(self, Py_ssize_t pod) except NULL
     cdef void subtract_pod(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint starts_later) noexcept
     cdef int add_pod(self, Py_ssize_t pod, Py_ssize_t row, devices) except -1
     cdef int remove_pod(self, Py_ssize_t pod) except -1
     cdef bint is_closed(self, Py_ssize_t row) noexcept
-    cpdef bint fits_empty(self, Py_ssize_t unit) noexcept
+    cpdef bint fits_empty(self, Py_ssize_t unit) except -1
 
 
 cdef inline Py_ssize_t partition_of(NodeResources resources, Py_ssize_t job) noexcept:
     return resources.partitions.partition_M[resources.mask_J[job]]
+
+
+cdef inline bint are_alike(NodeResources resources, Py_ssize_t pod, Py_ssize_t other) noexcept:
+    """Return whether two Pods have equal requests."""
+    return not memcmp(&resources.request_PR[pod, 0], &resources.request_PR[other, 0], resources.resource_count * sizeof(int64_t))
+
+
+cdef inline bint is_unequal(NodeResources resources, Py_ssize_t unit, const UnitRequest *request) noexcept:
+    """Return whether a unit is a gang whose Pods differ in size. ``request`` is any of its requests."""
+    return request.count > 1 and not are_alike(resources, unit, unit + request.count - 1)
+
+
+cdef inline bint holds(NodeResources resources, const int64_t *room_NC, Py_ssize_t unit, const UnitRequest *lower) except -1:
+    """Return whether some placement of a unit's Pods fits in these amounts. ``lower`` is its ``minimum_request``."""
+    if not resources.fits(room_NC, lower):
+        return False
+    if not is_unequal(resources, unit, lower):
+        return True
+    cdef UnitRequest upper = resources.request_like(unit, unit)
+    upper.allowed_N = lower.allowed_N
+    return resources.fits(room_NC, &upper) or len(resources.pack(room_NC, unit, lower)) > 0
+
+
+cdef inline int64_t free_fraction_sum(NodeResources resources, Py_ssize_t row) noexcept:
+    """Return the sum of the free fractions of a node's resources, in millionths."""
+    cdef Py_ssize_t column
+    cdef double total = 0
+    for column in range(resources.resource_count):
+        total += <double> resources.free_NC[row, column] / max(resources.size_NC[row, column], 1)
+    return <int64_t> (total * 1e6)
 
 
 cdef inline int64_t quotient(int64_t dividend, int64_t divisor) noexcept:

@@ -5,7 +5,8 @@ each individual GPU, in thousandths.
 
 A *unit* is what starts at once: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace.
 To test whether a unit fits, its Pods are treated as identical, and the numbers that fit on each node are added up. For example,
-nodes with 5 and 3 free CPUs take 2 + 1 Pods of 2 CPUs each, so a gang of three such Pods fits and a gang of four does not.
+nodes with 5 and 3 free CPUs take 2 + 1 Pods of 2 CPUs each, so a gang of three such Pods fits and a gang of four does not. If the Pods
+differ in size and counting is not conclusive, packing.pxi places them one by one.
 
 The suffix of an array's name gives its dimensions: J jobs, P Pods, N nodes, R resources, C columns, M distinct sets of allowed nodes.
 """
@@ -26,6 +27,8 @@ cdef enum:
     BLOCK_BITS = 4  # a block has 16 slots
 
 cdef int64_t UNKNOWN = INT64_MAX  # as the most that is free in a block, it rules out no request
+
+include "packing.pxi"
 
 
 @cython.final
@@ -116,13 +119,6 @@ cdef class NodeResources:
         """Return a lower bound of a unit's request: all its Pods count as its smallest Pod."""
         return self.request_like(unit, unit + size_of(self.jobs, unit) - 1)
 
-    cdef UnitRequest upper_request(self, Py_ssize_t unit) noexcept:
-        """Return an upper bound of a unit's request, or the lower bound if the upper one would not fit even on empty nodes."""
-        cdef UnitRequest upper = self.request_like(unit, unit)  # all its Pods count as the first, which is the largest
-        if upper.count == 1 or self.fits(&self.size_NC[0, 0], &upper):
-            return upper
-        return self.minimum_request(unit)
-
     cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept:
         """Return how many of the requested Pods fit in the free resources of one node, up to ``request.count``."""
         cdef int64_t pod_count = request.count
@@ -198,20 +194,30 @@ cdef class NodeResources:
         self.known_misfit = unit
         return False
 
-    cpdef bint fits_empty(self, Py_ssize_t unit) noexcept:
+    cdef list pack(self, const int64_t *room_NC, Py_ssize_t unit, const UnitRequest *lower, bint prefers_full=False):
+        """Return a row for each Pod of a gang within these amounts, or [] if it does not fit. ``lower`` is its ``minimum_request``.
+
+        The first nodes are preferred, or with ``prefers_full`` those that have the least free now.
+        """
+        return pack_gang(self, unit, lower, room_NC, prefers_full)
+
+    cpdef bint fits_empty(self, Py_ssize_t unit) except -1:
         """Return whether a unit might fit on the present nodes if no Pod of the trace ran."""
         cdef UnitRequest lower = self.minimum_request(unit)
-        return self.fits(&self.size_NC[0, 0], &lower)
+        return holds(self, &self.size_NC[0, 0], unit, &lower)
 
-    cdef bint fits_after_preemption(self, const UnitRequest *request, int64_t priority) except -1:
-        """Return whether the requested Pods would fit if all Pods below ``priority`` were removed."""
+    cdef bint fits_after_preemption(self, Py_ssize_t unit, const UnitRequest *lower, int64_t priority) except -1:
+        """Return whether a unit would fit if all Pods below ``priority`` were removed.
+
+        A unit that preempts is left to the scheduler. So a gang that fits only on nodes that the queue chooses would never start.
+        """
         cdef Py_ssize_t position, pod
         self.scratch_NC[:, :] = self.free_NC
         for position in range(self.placed_count):
             pod = self.placed[position]
             if self.jobs.priority_J[self.jobs.job_P[pod]] < priority:
                 add_scaled(&self.scratch_NC[self.row_P[pod], 0], self.usage_of(pod), 1, self.width)
-        return self.fits(&self.scratch_NC[0, 0], request)
+        return fits_anyhow(self, unit, lower, &self.scratch_NC[0, 0])
 
     cdef void subtract_pod(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint starts_later) noexcept:
         """Subtract one requested Pod from ``free_C``, a node's free resources. ``free_now_C`` is what is free on that node now.

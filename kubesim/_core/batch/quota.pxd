@@ -2,7 +2,10 @@
 # The cohort is the set of all owners, who may borrow each other's unused quota, as in Kueue.
 # The suffix of an array names its dimensions: J jobs, O owners, K limited resources.
 cimport cython
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint8_t
+
+cdef enum:  # a waiting job's claim on its quota; see ``Quota.grant_claim``
+    NO_CLAIM, OWN_CLAIM, BORROWED_CLAIM
 
 
 @cython.final
@@ -15,6 +18,7 @@ cdef class Quota:
     cdef int64_t[::1] total_left_K         # the unused quota of the whole cohort
     cdef int64_t[::1] charged_generation_J  # equals ``generation`` for a job that counts against its quota
     cdef int64_t generation                # incremented to clear ``charged_generation_J`` in O(1)
+    cdef uint8_t[::1] claim_J
     cdef Py_ssize_t width                  # the number of limited resources
     cdef readonly bint borrowing           # whether owners may borrow
 
@@ -24,4 +28,6 @@ cdef class Quota:
     cdef bint is_possible(self, Py_ssize_t job) noexcept
     cdef bint is_charged(self, Py_ssize_t job) noexcept
     cdef void set_charged(self, Py_ssize_t job, bint is_charged) noexcept
+    cdef void grant_claim(self, Py_ssize_t job) noexcept
+    cdef bint has_claim(self, Py_ssize_t job, bint may_borrow) noexcept
     cdef void reset(self) noexcept

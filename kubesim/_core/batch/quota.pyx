@@ -36,6 +36,7 @@ cdef class Quota:
         self.total_left_K = total_K.copy()
         self.charged_generation_J = np.zeros(len(owner_J), np.int64)
         self.generation = 1
+        self.claim_J = np.zeros(len(owner_J), np.uint8)
 
     cdef Quota copy(self):
         """Return the same quotas without charges."""
@@ -76,6 +77,17 @@ cdef class Quota:
         for column in range(self.width):
             self.left_OK[self.owner_J[job], column] -= sign * self.demand_JK[job, column]
             self.total_left_K[column] -= sign * self.demand_JK[job, column]
+
+    cdef void grant_claim(self, Py_ssize_t job) noexcept:
+        """Let a waiting job keep its place in a backfilling queue, even while its quota does not admit it.
+
+        A job that overtakes it may use its quota until its reservation begins. It must not lose that reservation in the meantime.
+        """
+        if self.claim_J[job] != OWN_CLAIM:
+            self.claim_J[job] = OWN_CLAIM if self.admits(job, may_borrow=False) else BORROWED_CLAIM
+
+    cdef bint has_claim(self, Py_ssize_t job, bint may_borrow) noexcept:
+        return self.claim_J[job] == OWN_CLAIM or (may_borrow and self.claim_J[job] == BORROWED_CLAIM)
 
     cdef void reset(self) noexcept:
         """Remove the charges of all jobs."""

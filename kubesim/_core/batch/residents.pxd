@@ -67,6 +67,10 @@ cdef inline RankedPod ranked_unit(Ranked rank, Py_ssize_t unit) noexcept:
     return first
 
 
+cdef inline RankedPod ahead_of_all() noexcept:
+    return ranked_unit(Ranked(-INFINITY, INT32_MAX, -1), -1)
+
+
 cdef inline RankedPod behind_all() noexcept:
     return ranked_unit(Ranked(INFINITY, INT32_MIN, INT32_MAX), INT32_MAX)
 

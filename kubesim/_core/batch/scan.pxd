@@ -17,6 +17,7 @@ cdef class QueueScan:
     cdef bint yields_misfits         # jobs that cannot fit are yielded too, for as long as some job may fit
     cdef bint may_borrow             # this is the second traversal, in which jobs may borrow quota
     cdef bint skips_misfits          # jobs that certainly do not fit are left out
+    cdef bint skips_kept_out         # jobs that will never fit, since Pods without an end are in their way, are left out
     cdef bint knows_free             # ``job_filter`` has the present free resources
     cdef int64_t number              # counts the scans
     cdef int64_t[::1] blocked_in_J   # the ``number`` of the last scan in which the job was blocked
@@ -25,4 +26,5 @@ cdef class QueueScan:
     cdef Py_ssize_t next_job(self) except -2
     cdef void note_blocked(self, Py_ssize_t job) noexcept
     cdef void skip_misfits(self) noexcept
+    cdef void skip_kept_out(self) noexcept
     cdef void note_less_free(self) noexcept

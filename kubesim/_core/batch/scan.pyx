@@ -1,8 +1,8 @@
 """Go through the waiting jobs of a batch queue in order, and skip those that need not be tried. One such pass is a *scan*.
 
-A scan leaves out the jobs that their quota does not admit. After ``skip_misfits`` it also leaves out the *misfits*, the jobs that certainly
-do not fit in what is free. If owners may borrow quota, a scan traverses the queue twice: first for the jobs within their owner's quota,
-and then for the others.
+A scan leaves out the jobs that their quota does not admit, unless they have a claim on it. After ``skip_misfits`` it also leaves out the
+*misfits*, the jobs that certainly do not fit in what is free. If owners may borrow quota, a scan traverses the queue twice: first for the
+jobs within their owner's quota, and then for the others.
 
 The caller tries each job that ``next_job`` returns, and reports back: ``note_blocked`` if the job could not start, and ``note_less_free``
 if it has started or has got a *reservation* (the future resources that backfilling promises to a blocked job).
@@ -35,6 +35,7 @@ cdef class QueueScan:
         """Begin a scan at the front of the queue."""
         self.number += 1  # a job is blocked while its entry in ``blocked_in_J`` equals this number, so none is now
         self.skips_misfits = False
+        self.skips_kept_out = False
         return traverse(self, may_borrow=False)
 
     cdef Py_ssize_t next_job(self) except -2:
@@ -46,9 +47,9 @@ cdef class QueueScan:
                 if self.quota is None or not self.quota.borrowing or self.may_borrow:
                     return -1
                 traverse(self, may_borrow=True)
-            elif self.quota is not None and not self.quota.admits(job, self.may_borrow):
-                # Only a blocking queue gets here (see ``traverse``). The job holds back its owner's later jobs.
-                self.job_filter.skip_owner(self.quota.owner_J[job])
+            elif self.quota is not None and not (self.quota.admits(job, self.may_borrow) or self.quota.has_claim(job, self.may_borrow)):
+                if self.blocking:  # the job holds back its owner's later jobs
+                    self.job_filter.skip_owner(self.quota.owner_J[job])
             elif self.blocked_in_J[job] != self.number:
                 return job
 
@@ -58,6 +59,11 @@ cdef class QueueScan:
     cdef void skip_misfits(self) noexcept:
         """Leave out the jobs that certainly do not fit, for the rest of this scan."""
         self.skips_misfits = True
+
+    cdef void skip_kept_out(self) noexcept:
+        """Leave out the jobs that would not fit even after all expected ends, for the rest of this scan."""
+        self.skips_kept_out = True
+        self.job_filter.checks_final = True
 
     cdef void note_less_free(self) noexcept:
         """Note that a job is about to start, or has got a reservation, so that the free resources must be read again."""
@@ -70,12 +76,18 @@ cdef int traverse(QueueScan scan, bint may_borrow) except -1:
     scan.knows_free = False
     # A blocking queue must see a job that exceeds its quota, in order to skip that owner.
     scan.job_filter.reset(checks_quota=not scan.blocking, may_borrow=may_borrow)
+    scan.job_filter.checks_final = scan.skips_kept_out
     return scan.order.rewind()
+
+
+cdef inline bint precedes_borrowers(QueueScan scan) noexcept:
+    """Return whether every misfit must be returned, since a job of the second traversal may have to leave it a reservation."""
+    return scan.yields_misfits and scan.quota is not None and scan.quota.borrowing and not scan.may_borrow
 
 
 cdef Py_ssize_t take(QueueScan scan) except -2:
     """Return the next job that passes the filter, or -1. First bring the filter's free resources up to date, if it needs them."""
-    if scan.skips_misfits and not scan.knows_free:
+    if scan.skips_misfits and not scan.knows_free and not precedes_borrowers(scan):
         scan.job_filter.check_free()
         scan.knows_free = True
         if scan.yields_misfits:

@@ -1,7 +1,7 @@
 # Declarations for sparse_plan.pyx, which plans a decision of a queue that suspends jobs without going through the running jobs.
 # The array suffixes are M, the distinct sets of allowed nodes, and J the jobs.
 cimport cython
-from libc.stdint cimport int32_t, int64_t, uint8_t
+from libc.stdint cimport int32_t, int64_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.lasting_misfits cimport LastingMisfits
@@ -28,7 +28,6 @@ cdef class SparsePlan:
     cdef bint keeps_misfits        # whether a job that has not fitted joins ``lasting``
     cdef dict stranded_keys        # if so: by job, the key of each victim of the last plan that has found no other nodes
     cdef ResidentIndex index       # has the running Pods
-    cdef const uint8_t[::1] needs_trial_J  # true for a gang of unequal Pods
     cdef bint blocking
     cdef bint has_siblings         # whether any job has several units
     cdef int64_t layout_version    # that of ``resources`` in the last decision

@@ -16,9 +16,9 @@ from libc.string cimport memcpy, memset
 from kubesim._core.batch.fronts cimport is_within
 from kubesim._core.batch.jobs cimport SUBMITTED, WAITING, size_of, unit_count
 from kubesim._core.batch.memory cimport zeroed
-from kubesim._core.batch.node_resources cimport UnitRequest, add_scaled
+from kubesim._core.batch.node_resources cimport UnitRequest, add_scaled, holds, is_unequal
 from kubesim._core.batch.order cimport Ranked
-from kubesim._core.batch.residents cimport Vacancy, behind_all, insert, is_ahead, ranked_unit
+from kubesim._core.batch.residents cimport Vacancy, ahead_of_all, behind_all, insert, is_ahead, ranked_unit
 from kubesim._core.batch.strategy cimport FitTest
 from kubesim._core.batch.summaries cimport POD_COUNT, REQUESTS
 
@@ -44,7 +44,6 @@ cdef class SparsePlan:
         cdef Py_ssize_t job, unit_size_max = 1
         self.resources = fit.resources
         self.jobs = fit.resources.jobs
-        self.needs_trial_J = fit.needs_trial_J
         self.order = order
         self.blocking = blocking
         for job in range(self.jobs.size_J.shape[0]):
@@ -310,11 +309,12 @@ cdef int try_start(SparsePlan self, RankedPod claimant, bint has_failed) except 
     A gang takes two rounds. For example, the order is A, B, C, D, and the gang A needs two whole nodes. B, C and D fill one node each.
     The first round takes the cheapest nodes, those of D and C. That shows how far ahead in the order units must give way: up to C.
     As in ``Plan``, the second round then takes the first nodes that have room without C and D, whichever of those is the cheapest.
+    If the gang's Pods differ in size, the first round counts with the smallest, and so more units may have to give way.
     """
     cdef Py_ssize_t unit = claimant.unit, job = claimant.rank.job
     if self.jobs.state_P[unit] == SUBMITTED or (self.refused and unit in self.refused):
         return LEFT_OUT
-    cdef UnitRequest request = self.resources.upper_request(unit) if self.needs_trial_J[job] else self.resources.request_like(unit, unit)
+    cdef UnitRequest request = self.resources.minimum_request(unit)
     self.saved_work += request.partition.row_count // ROWS_PER_WORK
     # A gang that has failed may still have had room for some of its Pods.
     cdef bint needs_gain = has_failed and request.count == 1
@@ -331,7 +331,12 @@ cdef int try_start(SparsePlan self, RankedPod claimant, bint has_failed) except 
             return NO_ROOM
         self.resources.shortcuts.near_misfits += 1
         return LEFT_OUT
-    if request.count > 1 and dearest.displaced_count:
+    if is_unequal(self.resources, unit, &request):
+        give_back(self, rows)
+        rows = claim_packed(self, &request, claimant, first_displaced=dearest.displaced)
+        if not rows:
+            return LEFT_OUT
+    elif request.count > 1 and dearest.displaced_count:
         self.resources.shortcuts.displacing_gangs += 1
         give_back(self, rows)
         rows = claim_nodes(self, &request, claimant, &dearest.displaced, needs_gain=False)
@@ -373,6 +378,48 @@ cdef list claim_nodes(SparsePlan self, const UnitRequest *request, RankedPod cla
         self.resources.subtract_pod(planned_C, request, self.index.room_without(vacancy.row, displaced_count), starts_later=False)
         rows.append(vacancy.row)
     return rows
+
+
+cdef list claim_packed(SparsePlan self, const UnitRequest *lower, RankedPod claimant, RankedPod first_displaced):
+    """As ``claim_nodes``, for a gang of unequal Pods: all or none. At least the residents from ``first_displaced`` on give way."""
+    cdef NodeResources resources = self.resources
+    cdef int64_t *room_NC = &resources.scratch_NC[0, 0]
+    cdef RankedPod next_displaced
+    read_rooms(self, lower, &claimant, room_NC)
+    if not holds(resources, room_NC, claimant.unit, lower):  # even if all later units give way
+        return []
+    while True:
+        next_displaced = read_rooms(self, lower, &first_displaced, room_NC)
+        if holds(resources, room_NC, claimant.unit, lower):
+            break
+        first_displaced = next_displaced
+
+    cdef list rows = resources.pack(room_NC, claimant.unit, lower)
+    cdef Py_ssize_t position, row
+    cdef UnitRequest request
+    cdef int64_t *room_C
+    for position, row in enumerate(rows):
+        request = resources.request_like(claimant.unit, claimant.unit + position)
+        room_C = room_NC + row * resources.width
+        claim_at(self, position)[0] = self.index.count_from(row, &first_displaced)
+        resources.subtract_pod(change_planned(self, row), &request, room_C, starts_later=False)
+        resources.subtract_pod(room_C, &request, room_C, starts_later=False)
+    resources.shortcuts.packed_gangs += 1
+    return rows
+
+
+cdef RankedPod read_rooms(SparsePlan self, const UnitRequest *request, const RankedPod *first_displaced, int64_t *room_NC) except *:
+    """Write the room of each node of a request if the residents from one on give way. Return the last resident that stays."""
+    cdef RankedPod last_staying = ahead_of_all()
+    cdef Py_ssize_t row, displaced_count, width = self.resources.width
+    cdef const RankedStack *residents
+    for row in request.partition.rows[: request.partition.row_count]:
+        displaced_count = self.index.count_from(row, first_displaced)
+        memcpy(room_NC + row * width, self.index.room_without(row, displaced_count), width * sizeof(int64_t))
+        residents = self.index.residents_of(row)
+        if displaced_count < residents.count and is_ahead(&last_staying, &residents.items[displaced_count]):
+            last_staying = residents.items[displaced_count]
+    return last_staying
 
 
 cdef inline int give_back(SparsePlan self, list rows) except -1:

@@ -12,6 +12,7 @@ from kubesim._core.batch.node_resources cimport NodeResources
 cdef enum Verb:
     START                # release the unit
     START_WITHIN_LIMITS  # release it, with at most ``limit_N`` of its Pods on each node
+    START_ON_ROWS        # release it, with its Pods on the nodes of ``rows``
     SUSPEND              # suspend the ``victims``
     REJECT               # end the unit, which waits, without its work
     FINISH               # the decision is over; the unit is the first that could not start, or -1
@@ -35,6 +36,8 @@ cdef class FitTest:
 
     cdef bint needs_trial(self, Py_ssize_t unit) noexcept
     cpdef bint fits_now(self, Py_ssize_t unit) except -1
+    cdef list packed_rows(self, Py_ssize_t unit)
+    cpdef bint can_place(self, Py_ssize_t unit) except -1
 
 
 @cython.final
@@ -63,6 +66,7 @@ cdef class Strategy:
     cdef bint allocates    # whether it decides about running jobs even if none waits, and about those that seem too large
     cdef bint has_choice   # if it allocates: whether the decision that has begun is about any job
     cdef object limit_N    # the argument of the last START_WITHIN_LIMITS
+    cdef list rows         # the argument of the last START_ON_ROWS
     cdef list victims      # the argument of the last SUSPEND
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1

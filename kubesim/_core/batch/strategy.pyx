@@ -8,7 +8,7 @@ A *decision* is one pass over the queue. A *trial* is a dry run of the scheduler
 
 cimport cython
 
-from kubesim._core.batch.node_resources cimport UnitRequest
+from kubesim._core.batch.node_resources cimport UnitRequest, is_unequal
 
 import numpy as np
 
@@ -39,7 +39,21 @@ cdef class FitTest:
         cdef UnitRequest lower = self.resources.minimum_request(unit)
         if not self.resources.fits_now(&lower):
             return False
-        return not self.needs_trial(unit) or self.trials.fits(unit, limit_N=None)
+        return not self.needs_trial(unit) or self.trials.fits(unit, limits=None)
+
+    cdef list packed_rows(self, Py_ssize_t unit):
+        """Return a row for each Pod of a gang of unequal Pods that fits now, or []. The scheduler's own choices may not find these."""
+        cdef UnitRequest lower = self.resources.minimum_request(unit)
+        if not is_unequal(self.resources, unit, &lower):
+            return []
+        cdef list rows = self.resources.pack(&self.resources.free_NC[0, 0], unit, &lower)
+        if rows and self.needs_trial_J[self.resources.jobs.job_P[unit]] == TRIAL_ALWAYS and not self.trials.fits(unit, rows):
+            return []
+        return rows
+
+    cpdef bint can_place(self, Py_ssize_t unit) except -1:
+        """Return whether a unit fits now, on the nodes that the scheduler chooses or on ``packed_rows``."""
+        return self.fits_now(unit) or len(self.packed_rows(unit)) > 0
 
 
 @cython.final
@@ -65,8 +79,9 @@ cdef class Strategy:
     """The base of ``InOrderStrategy``, ``SuspendingStrategy`` and ``AllocatingStrategy``.
 
     For each decision the dispatcher calls ``begin``, and then carries out each ``next_action`` until one is FINISH or REPEAT. It abandons
-    a decision if the nodes change, or if the scheduler has not placed a unit that was released. Two verbs of an ``Action`` take their
-    argument from an attribute: SUSPEND from ``victims``, and START_WITHIN_LIMITS from ``limit_N``, the most Pods that each node may get.
+    a decision if the nodes change, or if the scheduler has not placed a unit that was released. Three verbs of an ``Action`` take their
+    argument from an attribute: SUSPEND from ``victims``, START_WITHIN_LIMITS from ``limit_N``, the most Pods that each node may get, and
+    START_ON_ROWS from ``rows``, the node of each Pod.
     """
 
     def __init__(self, FitTest fit not None, Order order):

@@ -10,7 +10,8 @@ before anything is suspended. The plan goes through the running and the waiting 
 For example, a node has 8 CPUs, and the order is A (waiting, 4 CPUs), B (running, 4), C (running, 4). A takes the CPUs of C, which comes
 last. B keeps running. Nothing is left for C, so it is suspended before A starts.
 
-If the scheduler deviates from the plan, the rest of the decision is planned again.
+If no unit is suspended, the scheduler may choose other nodes than the plan. The rest of the decision is then planned again if a later
+start finds no room, or if a waiting unit fits in the room that was left.
 
 A unit that the queue has *given up* (studies/replay/batch/stalls.py) blocks nothing and suspends nothing. When the dispatcher *offers* it,
 it takes what is free at its place in the order.
@@ -28,15 +29,17 @@ cimport cython
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy
 
+from kubesim._core.batch.bit_set cimport next_member
+from kubesim._core.batch.fronts cimport is_within
 from kubesim._core.batch.jobs cimport GIVEN_UP, RUNNING, SUBMITTED, WAITING, Jobs, size_of, unit_count
 from kubesim._core.batch.order cimport RankedOrder
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest, add_scaled, partition_of
+from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest, add_scaled, holds, is_unequal, partition_of
 from kubesim._core.batch.sparse_plan cimport SparsePlan
 from kubesim._core.batch.strategy cimport (
-    FINISH, START, START_WITHIN_LIMITS, SUSPEND, TRIAL_ALWAYS, Action, FitTest, Misfits, Strategy, is_misfit,
+    FINISH, START, START_ON_ROWS, START_WITHIN_LIMITS, SUSPEND, TRIAL_ALWAYS, Action, FitTest, Misfits, Strategy, is_misfit,
 )
-from kubesim._core.batch.summaries cimport Summaries, Summary, may_hold
+from kubesim._core.batch.summaries cimport REQUESTS, Summaries, Summary, may_hold
 from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np
@@ -65,16 +68,19 @@ cdef class SuspendingStrategy(Strategy):
     cdef SparsePlan sparse  # fills the output of ``plan`` in its place, or is None. With it, ``order`` has no running jobs
     cdef readonly str drop_reason  # why ``sparse`` was dropped, as a noun phrase; otherwise empty
     cdef bint needs_plan
-    cdef bint has_started  # whether a unit of the current plan has started
+    cdef list started      # the entries of ``plan.starts`` that have been carried out
     cdef bint has_made_room  # whether the victims of the current plan were suspended before it was made
     cdef set given_up_jobs   # those with a unit that may be offered. They stay in ``order`` until they end
     cdef list limited_rows   # those whose entry in ``limit_N`` is not 0
+    cdef int64_t[::1] most_free_R  # scratch space for ``leaves_room``
 
     def __init__(self, FitTest fit, RankedOrder order not None, shape_J, bint blocking, Quota quota, SparsePlan sparse):
         Strategy.__init__(self, fit, order)
         self.suspends = True
         self.given_up_jobs = set()
         self.limited_rows = []
+        self.started = []
+        self.most_free_R = np.zeros(self.resources.resource_count, np.int64)
         self.plan = Plan(fit, order, Misfits(shape_J), blocking, None if quota is None else quota.copy())
         self.sparse = sparse
         self.drop_reason = ""
@@ -129,44 +135,43 @@ cdef class SuspendingStrategy(Strategy):
 
     cdef Action next_action(self) except *:
         """Return the plan's next action: first the suspension of all victims, then each start, and last FINISH."""
-        cdef Py_ssize_t unit
+        cdef Action action
         while True:
             if self.needs_plan:
-                self.needs_plan = self.has_started = False
-                if self.sparse is None:
-                    self.plan.make()
-                else:
-                    self.plan.first_blocked = self.sparse.make(self.plan.refused, self.plan.starts, self.plan.victims)
-                self.victims = self.plan.victims
+                self.make_plan()
                 if self.victims:
                     return Action(SUSPEND, -1)
-            if not self.plan.starts:
+            if self.plan.starts:
+                planned = self.plan.starts.pop()
+                action = self.start(unit=planned[0], rows=planned[1])
+                if action.verb != FINISH:
+                    self.started.append(planned)
+                    return action
+                # The unit cannot start as planned. If nothing has started since the plan was made, a new plan would be the same.
+                if not self.started:
+                    self.plan.refused.add(action.unit)
+            elif not self.leaves_room():
                 return Action(FINISH, self.plan.first_blocked)
-            unit, rows = self.plan.starts.pop()
-            if self.jobs.state_P[unit] == WAITING and self.fits_now(unit, rows[0]):
-                self.has_started = True
-                return self.start(unit, rows)
-            if self.jobs.state_P[unit] == GIVEN_UP and self.fit.fits_now(unit):
-                self.has_started = True
-                return Action(START, unit)
-            # The unit cannot start as planned, so plan again. If nothing has started since the plan was made, the new plan would be
-            # the same, so leave this unit out of it.
-            if not self.has_started:
-                self.plan.refused.add(unit)
-            self.needs_plan = True
-            self.has_made_room = False
-            if self.sparse is not None:  # the jobs that have started must leave the order, and the victims join it
-                self.resources.shortcuts.repeated_plans += 1
-                self.sparse.order.resume()
+            self.discard_plan()
 
-    cdef bint fits_now(self, Py_ssize_t unit, Py_ssize_t planned_row) except -1:
-        """Return whether the scheduler can place a unit now. The node that was planned for its first Pod usually shows that it can."""
-        cdef UnitRequest request
-        if self.sparse is not None and not self.fit.needs_trial_J[self.jobs.job_P[unit]]:
-            request = self.resources.minimum_request(unit)
-            if self.resources.count_on_node(&self.resources.free_NC[planned_row, 0], &request) == request.count:
-                return True
-        return self.fit.fits_now(unit)
+    cdef inline int make_plan(self) except -1:
+        self.needs_plan = False
+        self.started.clear()
+        if self.sparse is None:
+            self.plan.make()
+        else:
+            self.plan.first_blocked = self.sparse.make(self.plan.refused, self.plan.starts, self.plan.victims)
+        self.victims = self.plan.victims
+        return 0
+
+    cdef int discard_plan(self) except -1:
+        """Have the rest of this decision planned again."""
+        self.needs_plan = True
+        self.has_made_room = False
+        if self.sparse is not None:  # the jobs that have started must leave the order, and the victims join it
+            self.resources.shortcuts.repeated_plans += 1
+            self.sparse.order.resume()
+        return 0
 
     cdef int drop_sparse_plan(self, str reason) except -1:
         """Let ``plan`` make all later decisions itself."""
@@ -179,10 +184,41 @@ cdef class SuspendingStrategy(Strategy):
             self.order.update(self.jobs.job_P[pod], is_member=True)
         return 0
 
-    cdef Action start(self, Py_ssize_t unit, list rows) except *:
-        """Confine a unit to its planned rows if the plan suspended units. Otherwise the scheduler chooses the nodes."""
-        if not (self.victims or self.has_made_room) or self.resources.row_count == 1:
+    # ---- starts --------------------------------------------------------------------------------------------------------------
+
+    cdef inline bint confines(self) noexcept:
+        """Return whether units must take their planned rows, since the plan has made room there. Otherwise the scheduler chooses."""
+        return (self.victims or self.has_made_room) and self.resources.row_count > 1
+
+    cdef inline Action start(self, Py_ssize_t unit, list rows) except *:
+        """Return the action that starts a unit for which these rows were planned, or FINISH if it cannot start."""
+        cdef UnitRequest lower = self.resources.minimum_request(unit)
+        if self.jobs.state_P[unit] != WAITING:
+            return Action(START if self.jobs.state_P[unit] == GIVEN_UP and self.fit.fits_now(unit) else FINISH, unit)
+        if is_unequal(self.resources, unit, &lower):
+            return self.start_unequal(unit, rows)
+        if not self.fits_now(unit, &lower, planned_row=rows[0]):
+            return Action(FINISH, unit)
+        return self.start_within(unit, rows) if self.confines() else Action(START, unit)
+
+    cdef bint fits_now(self, Py_ssize_t unit, const UnitRequest *request, Py_ssize_t planned_row) except -1:
+        """Return whether the scheduler can place a unit now. The node that was planned for its first Pod usually shows that it can."""
+        if self.sparse is not None and self.resources.count_on_node(&self.resources.free_NC[planned_row, 0], request) == request.count:
+            return True
+        return self.fit.fits_now(unit)
+
+    cdef Action start_unequal(self, Py_ssize_t unit, list rows) except *:
+        """As ``start``, for a gang of unequal Pods. Limits are not enough for it, since it matters which Pod goes where."""
+        if self.confines() and self.fit.trials.fits(unit, rows):
+            self.rows = rows
+        elif self.fit.fits_now(unit):
             return Action(START, unit)
+        else:
+            self.rows = self.fit.packed_rows(unit)
+        return Action(START_ON_ROWS if self.rows else FINISH, unit)
+
+    cdef Action start_within(self, Py_ssize_t unit, list rows) except *:
+        """Confine the equal Pods of a unit to these rows."""
         if len(self.limit_N) != self.resources.row_count:
             self.limit_N = np.zeros(self.resources.row_count, np.int64)
         cdef int64_t *limit_N = <int64_t *> memory_of(self.limit_N, self.resources.row_count * sizeof(int64_t))
@@ -193,6 +229,52 @@ cdef class SuspendingStrategy(Strategy):
             limit_N[row] += 1
         self.limited_rows = rows
         return Action(START_WITHIN_LIMITS, unit)
+
+    # ---- room that the scheduler has left ------------------------------------------------------------------------------------
+
+    cdef inline bint leaves_room(self) except -1:
+        """After the last start, return whether a blocked unit fits after all, because Pods have gone to other nodes than planned."""
+        if self.plan.first_blocked < 0 or not self.started or self.confines() or not self.has_deviated():
+            return False
+        if self.plan.blocking:
+            return self.could_start(self.plan.first_blocked)
+        cdef const int64_t *most_free_R = self.read_most_free()
+        cdef Py_ssize_t job = -1
+        while (job := next_member(&self.jobs.queued_jobs, job + 1)) >= 0:
+            if not is_within(&self.plan.size_JX[job, <int> REQUESTS], most_free_R, self.resources.resource_count):
+                continue
+            if self.could_start(self.jobs.next_queued(job, start=0)):
+                return True
+        return False
+
+    cdef bint has_deviated(self) except -1:
+        cdef Py_ssize_t unit, pod, row
+        cdef list rows
+        for unit, rows in self.started:
+            for pod, row in enumerate(rows, unit):
+                if self.resources.row_P[pod] != row:
+                    return True
+        return False
+
+    cdef const int64_t *read_most_free(self) except NULL:
+        """Return the most that is free of each resource on any row that was planned for a start. No other has more room than planned."""
+        cdef Py_ssize_t row, resource
+        cdef list rows
+        self.most_free_R[:] = 0
+        for _, rows in self.started:
+            for row in rows:
+                for resource in range(self.resources.resource_count):
+                    self.most_free_R[resource] = max(self.most_free_R[resource], self.resources.free_NC[row, resource])
+        return &self.most_free_R[0]
+
+    cdef bint could_start(self, Py_ssize_t unit) except -1:
+        """Return whether a unit waits although it fits in what is free, and in the quota that the plan has left."""
+        cdef Quota quota = self.plan.quota
+        if self.jobs.state_P[unit] != WAITING or unit in self.plan.refused:
+            return False
+        if quota is not None and not quota.admits(self.jobs.job_P[unit], quota.borrowing):
+            return False
+        return self.fit.can_place(unit)
 
 
 @cython.final
@@ -327,10 +409,9 @@ cdef class Plan:
             if self.quota is not None and not self.quota.admits(job, may_borrow):
                 return 0
             self.decided_P[unit] = self.number
-            request = self.resources.minimum_request(unit)  # a trial decides about a gang of unequal Pods, just before it starts
-            if not self.resources.fits(&self.free_NC[0, 0], &request):
+            request = self.resources.minimum_request(unit)
+            if not (self.resources.fits(&self.free_NC[0, 0], &request) and self.claim_nodes(unit, &request, &self.free_NC[0, 0])):
                 continue
-            self.starts.append((unit, self.claim_nodes(&request, &self.free_NC[0, 0])))
             if self.quota is not None:
                 self.quota.set_charged(job, True)
         return 0
@@ -403,30 +484,28 @@ cdef class Plan:
             return False
         if self.first_blocked >= 0 and self.cannot_start(job):
             return False
-        cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
-        if not resources.fits(&self.unclaimed_NC[0, 0], &request):  # not all its Pods fit
+        cdef UnitRequest request = resources.minimum_request(unit)
+        if not holds(resources, &self.unclaimed_NC[0, 0], unit, &request):  # not all its Pods fit
             self.note_misfit(job)
             return False
         if self.fit.needs_trial_J[job] == TRIAL_ALWAYS:  # only the scheduler can tell on which nodes the job may run
             allowed_N = self.fit.trials.possible_rows(unit, resources.row_count).view(np.uint8)
             request.allowed_N = &allowed_N[0]
-            if not resources.fits(&self.unclaimed_NC[0, 0], &request):
+            if not holds(resources, &self.unclaimed_NC[0, 0], unit, &request):
                 return False
         if self.refused and unit in self.refused:
             return False
-        if resources.fits(&self.free_NC[0, 0], &request):
-            rows = self.claim_nodes(&request, &self.free_NC[0, 0])
-        else:
+        cdef int64_t *room_NC = &self.free_NC[0, 0]
+        if not holds(resources, room_NC, unit, &request):
             # Choose the nodes as if the last running units were gone. They stay counted in ``free_NC``, since some of them may still fit;
             # ``keep_running`` decides that when the plan reaches them.
-            if not self.vacate_last_units(&request):
+            if not self.vacate_last_units(unit, &request):
                 return False
-            rows = self.claim_nodes(&request, &self.vacated_NC[0, 0])
-        self.starts.append((unit, rows))
-        return True
+            room_NC = &self.vacated_NC[0, 0]
+        return self.claim_nodes(unit, &request, room_NC)
 
-    cdef bint vacate_last_units(self, const UnitRequest *request) except -1:
-        """Set ``vacated_NC`` to ``free_NC`` plus the resources of undecided running units, the last unit first, until a request fits.
+    cdef bint vacate_last_units(self, Py_ssize_t claimant, const UnitRequest *request) except -1:
+        """Set ``vacated_NC`` to ``free_NC`` plus the resources of undecided running units, the last unit first, until a claimant fits.
 
         Return False if it never does. That happens if Pods are in the way whose unit is not running, such as a gang that is half bound.
         """
@@ -437,7 +516,7 @@ cdef class Plan:
             unit = self.running_units[position]
             if self.decided_P[unit] == self.number or not self.vacate(unit, request):
                 continue
-            if request.count == 1 or self.resources.fits(&self.vacated_NC[0, 0], request):
+            if request.count == 1 or holds(self.resources, &self.vacated_NC[0, 0], claimant, request):
                 return True
         return False
 
@@ -460,26 +539,45 @@ cdef class Plan:
             return &self.resources.request_PR[pod, 0]
         return self.resources.usage_of(pod)
 
-    cdef list claim_nodes(self, const UnitRequest *request, int64_t *room_NC):
-        """Assign the requested Pods to the first nodes with room, and return their rows. ``room_NC`` is ``free_NC`` or ``vacated_NC``."""
+    cdef bint claim_nodes(self, Py_ssize_t unit, const UnitRequest *lower, int64_t *room_NC) except -1:
+        """Plan the start of a unit on the first nodes with room, and return whether it fits.
+
+        ``room_NC`` is ``free_NC`` or ``vacated_NC``. It must hold the unit if all its Pods are like ``lower``.
+        """
         cdef NodeResources resources = self.resources
-        cdef Py_ssize_t position, row
-        cdef int64_t *room_C
+        cdef Py_ssize_t pod, row
+        cdef UnitRequest request
+        cdef list rows
+        if is_unequal(resources, unit, lower):
+            rows = resources.pack(room_NC, unit, lower)
+            for pod, row in enumerate(rows, unit):
+                request = resources.request_like(unit, pod)
+                self.claim_pod(row, &request, room_NC)
+        else:
+            rows = self.claim_equal_pods(lower, room_NC)
+        if rows:
+            self.starts.append((unit, rows))
+        return len(rows) > 0
+
+    cdef inline list claim_equal_pods(self, const UnitRequest *request, int64_t *room_NC):
+        cdef Py_ssize_t row
         cdef list rows = []
-        for position in range(request.partition.row_count):
-            row = request.partition.rows[position]
-            room_C = room_NC + row * resources.width
-            while request.allowed_N[row] and resources.count_on_node(room_C, request):
-                # Subtract the Pod from each array, on the same GPUs. Each call picks the GPUs from its third argument, so ``room_C`` must
-                # change last.
-                resources.subtract_pod(&self.unclaimed_NC[row, 0], request, room_C, starts_later=False)
-                if room_C != &self.free_NC[row, 0]:
-                    resources.subtract_pod(&self.free_NC[row, 0], request, room_C, starts_later=False)
-                resources.subtract_pod(room_C, request, room_C, starts_later=False)
+        for row in request.partition.rows[: request.partition.row_count]:
+            while request.allowed_N[row] and self.resources.count_on_node(room_NC + row * self.resources.width, request):
+                self.claim_pod(row, request, room_NC)
                 rows.append(row)
                 if len(rows) == request.count:
                     return rows
         return rows
+
+    cdef inline void claim_pod(self, Py_ssize_t row, const UnitRequest *request, int64_t *room_NC) noexcept:
+        """Subtract one Pod from each array, on the same GPUs."""
+        cdef int64_t *room_C = room_NC + row * self.resources.width
+        # Each call picks the GPUs from its third argument, so ``room_C`` must change last.
+        self.resources.subtract_pod(&self.unclaimed_NC[row, 0], request, room_C, starts_later=False)
+        if room_C != &self.free_NC[row, 0]:
+            self.resources.subtract_pod(&self.free_NC[row, 0], request, room_C, starts_later=False)
+        self.resources.subtract_pod(room_C, request, room_C, starts_later=False)
 
 
 cdef inline void copy_amounts(int64_t[:, ::1] target_NC, int64_t[:, ::1] source_NC) noexcept:

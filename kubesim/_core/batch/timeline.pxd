@@ -35,13 +35,8 @@ cdef inline int64_t *change_amounts(const Track *track, Py_ssize_t index, Py_ssi
     return track.changes + index * (width + 1) + 1
 
 
-cdef inline int64_t free_fraction_sum(NodeResources resources, Py_ssize_t row) noexcept:
-    """Return the sum of the free fractions of a node's resources, in millionths."""
-    cdef Py_ssize_t column
-    cdef double total = 0
-    for column in range(resources.resource_count):
-        total += <double> resources.free_NC[row, column] / max(resources.size_NC[row, column], 1)
-    return <int64_t> (total * 1e6)
+cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_t sign, Py_ssize_t width) except -1
+cdef void free_tracks(Track *tracks, Py_ssize_t count) noexcept
 
 
 @cython.final
@@ -54,6 +49,8 @@ cdef class Timeline:
     cdef int64_t now_ns
     cdef int64_t first_ns                     # the start of the earliest reservation, or ENDLESS
     cdef int64_t[::1] end_ns_P                # the expected end of each Pod with a node
+    cdef int64_t[:, ::1] final_free_NC        # what is free once every Pod that has an expected end has reached it
+    cdef int64_t final_version                # counts the changes of that
     cdef int64_t[:, ::1] search_free_NC       # during ``earliest``: what is free on each node at the start time last examined
     cdef int64_t[::1] running_free_C          # scratch space while a node's changes are scanned: what is free at the current change
     cdef int64_t[::1] min_free_C              # the minimum of ``running_free_C`` during the last scan
@@ -70,7 +67,9 @@ cdef class Timeline:
     cdef const int64_t *min_free_until(self, Py_ssize_t row, int64_t until_ns) noexcept
     cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N) noexcept
     cdef int64_t count_around(self, Py_ssize_t row, const UnitRequest *lower, const UnitRequest *upper, int64_t until_ns) noexcept
-    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) noexcept
+    cdef const int64_t *room_during(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept
+    cdef int64_t next_change(self, const UnitRequest *request, int64_t after_ns) noexcept
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns) noexcept
     cdef int64_t earliest_on(self, Py_ssize_t row, const UnitRequest *request, int64_t length_ns, int64_t latest_ns) noexcept
     cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1
     cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t start_ns, int64_t length_ns) except -1

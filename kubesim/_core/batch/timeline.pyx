@@ -21,7 +21,7 @@ from libc.string cimport memcpy, memmove, memset
 
 from kubesim._core.batch.heap cimport heapify, pop, sift_down
 from kubesim._core.batch.memory cimport reallocate
-from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, add_scaled
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, add_scaled, free_fraction_sum
 from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
@@ -64,6 +64,8 @@ cdef class Timeline:
         self.width = self.resources.width
         for row in range(count):
             self.tracks[row].first_ns = ENDLESS
+        self.final_free_NC = self.resources.size_NC.copy()
+        self.final_version += 1
         self.search_free_NC = np.zeros((count, self.width), np.int64)
         self.min_free_C, self.running_free_C, self.free_now_C = np.zeros((3, self.width), np.int64)
         self.booked = np.zeros((1, sizeof(Booking) // sizeof(int64_t) + self.width), np.int64)
@@ -81,11 +83,15 @@ cdef class Timeline:
     cdef int add_pod(self, Py_ssize_t pod, int64_t end_ns) except -1:
         """Record the expected end of a Pod. Call this after adding the Pod to the ``NodeResources``."""
         self.end_ns_P[pod] = end_ns
+        if end_ns >= ENDLESS:
+            count_endless(self, pod, sign=-1)
         return add_change(change_track(self, self.resources.row_P[pod]), end_ns, self.resources.usage_of(pod), 1, self.width)
 
     cdef int remove_pod(self, Py_ssize_t pod) except -1:
         """Remove the expected end of a Pod. Call this before removing the Pod from the ``NodeResources``."""
         cdef Track *track = change_track(self, self.resources.row_P[pod])
+        if self.end_ns_P[pod] >= ENDLESS:
+            count_endless(self, pod, sign=1)
         return add_change(track, self.end_ns_P[pod], self.resources.usage_of(pod), -1, self.width)
 
     cdef int move_end(self, Py_ssize_t pod, int64_t end_ns) except -1:
@@ -156,17 +162,40 @@ cdef class Timeline:
         cdef int64_t count = self.resources.count_on_node(&self.resources.free_NC[row, 0], lower) if lower.allowed_N[row] else 0
         return count_starting_now(self, row, upper, until_ns) if count and self.tracks[row].first_ns < until_ns else count
 
+    # ---- for packing a gang of unequal Pods ----------------------------------------------------------------------------------
+
+    cdef const int64_t *room_during(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
+        """Return what stays free for ``length_ns`` from a start, in the rows of a request's partition. The result is scratch space."""
+        cdef Py_ssize_t row
+        cdef int64_t *room_C
+        for row in request.partition.rows[: request.partition.row_count]:
+            room_C = &self.resources.scratch_NC[row, 0]
+            memcpy(room_C, min_free_during(self, row, start_ns, start_ns + length_ns), self.width * sizeof(int64_t))
+            if start_ns == self.now_ns:
+                drop_contested_gpus(self.resources, row, room_C)
+        return &self.resources.scratch_NC[0, 0]
+
+    cdef int64_t next_change(self, const UnitRequest *request, int64_t after_ns) noexcept:
+        """Return the time of the next change of any node that a request allows, or ENDLESS."""
+        cdef Py_ssize_t row, index
+        cdef int64_t next_ns = ENDLESS
+        for row in request.partition.rows[: request.partition.row_count]:
+            index = first_change_from(&self.tracks[row], after_ns + 1, self.width)
+            if request.allowed_N[row] and index < self.tracks[row].count:
+                next_ns = min(next_ns, change_time(&self.tracks[row], index, self.width))
+        return next_ns
+
     # ---- reserving -----------------------------------------------------------------------------------------------------------
 
-    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) noexcept:
-        """Return the first time after now from which a request fits for ``length_ns``, or ENDLESS.
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns) noexcept:
+        """Return the first start from ``from_ns`` on, which must be after now, from which a request fits for ``length_ns``; or ENDLESS.
 
         This tries later and later start times, until the Pods that fit on the nodes add up to the request. A min-heap of (next time at
         which more Pods may fit, row) gives the next start time to try, and the nodes that must be counted again for it.
         """
         cdef Py_ssize_t position, row, heap_size = 0
         cdef int64_t retry_ns, total = 0
-        cdef int64_t start_ns = self.now_ns + 1
+        cdef int64_t start_ns = from_ns
         memcpy(&self.search_free_NC[0, 0], &self.resources.free_NC[0, 0], self.row_count * self.width * sizeof(int64_t))
         for position in range(request.partition.row_count):
             row = request.partition.rows[position]
@@ -194,7 +223,7 @@ cdef class Timeline:
         return ENDLESS
 
     cdef int64_t earliest_on(self, Py_ssize_t row, const UnitRequest *request, int64_t length_ns, int64_t latest_ns) noexcept:
-        """As ``earliest``, but on one node. A start after ``latest_ns`` counts as ENDLESS."""
+        """As ``earliest`` from just after now, but on one node. A start after ``latest_ns`` counts as ENDLESS."""
         cdef int64_t retry_ns, start_ns = self.now_ns + 1
         memcpy(&self.search_free_NC[row, 0], &self.resources.free_NC[row, 0], self.width * sizeof(int64_t))
         self.tracks[row].cursor = 0
@@ -249,6 +278,22 @@ cdef inline Track *change_track(Timeline timeline, Py_ssize_t row) noexcept:
         track.next_changed_row = timeline.changed_row
         timeline.changed_row = row
     return track
+
+
+cdef int count_endless(Timeline timeline, Py_ssize_t pod, int64_t sign) except -1:
+    """Add the usage of a Pod without an expected end to ``final_free_NC``, or subtract it."""
+    add_scaled(&timeline.final_free_NC[timeline.resources.row_P[pod], 0], timeline.resources.usage_of(pod), sign, timeline.width)
+    timeline.final_version += 1
+    return 0
+
+
+cdef inline void drop_contested_gpus(NodeResources resources, Py_ssize_t row, int64_t *room_C) noexcept:
+    """Empty the individual GPUs in a node's room if any of them is reserved. The scheduler, which assigns them, might take that one."""
+    cdef Py_ssize_t column
+    for column in range(resources.resource_count, resources.width):
+        if room_C[column] < resources.free_NC[row, column]:
+            memset(room_C + resources.resource_count, 0, (resources.width - resources.resource_count) * sizeof(int64_t))
+            return
 
 
 cdef inline const int64_t *fill_amounts(Timeline timeline, Booking *booking, const UnitRequest *request, int64_t pod_count) noexcept:

@@ -13,8 +13,8 @@ from libc.string cimport memcpy
 
 from kubesim._core.batch.heap cimport Item, precedes
 from kubesim._core.batch.node_index cimport ANY_PRICE, FREE
-from kubesim._core.batch.node_resources cimport ANYWHERE, WITHIN_LIMITS, NodeResources, add_scaled
-from kubesim._core.batch.timeline cimport Booking, Track, change_amounts, change_time, free_fraction_sum
+from kubesim._core.batch.node_resources cimport ANYWHERE, WITHIN_LIMITS, NodeResources, add_scaled, free_fraction_sum
+from kubesim._core.batch.timeline cimport Booking, Track, change_amounts, change_time
 from kubesim._core.replay.position cimport ENDLESS
 
 
@@ -26,8 +26,8 @@ cdef class TimelineSearch(NodeIndex):
         NodeIndex.__init__(self, timeline.resources)
         self.timeline = timeline
 
-    cdef int reserve(self, const UnitRequest *request, int64_t length_ns) except -1:
-        """Book the earliest start of a unit that takes a single node, unless it never fits."""
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) except -1:
+        """Return the earliest start of a unit that takes a single node, or ENDLESS. Set ``best_row`` to the node to book."""
         cdef Py_ssize_t row
         self.length_ns = length_ns
         self.best_ns = ENDLESS
@@ -42,9 +42,7 @@ cdef class TimelineSearch(NodeIndex):
             for row in request.partition.rows[: request.partition.row_count]:
                 if request.allowed_N[row]:
                     self.visit(row)
-        if self.best_ns != ENDLESS:
-            self.timeline.book(self.best_row, request, request.count, self.best_ns, length_ns)
-        return 0
+        return self.best_ns
 
     cdef int read_node(self, Py_ssize_t row) except -1:
         cdef const Track *track = &self.timeline.tracks[row]

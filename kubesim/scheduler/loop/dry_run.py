@@ -15,6 +15,9 @@ from kubesim.scheduler.runtime.user_code import CHOOSING_NODES, ONE_POD, RESERVI
 from kubesim.scheduler.state import Bools, Ints, PodInfo
 from kubesim.scheduler.trial import Trial
 
+# Where the Pods of a dry run may go: an array with how many of them each node may take, or a list with the row of each Pod.
+Limits = Ints | list[int]
+
 
 class DryRun(ExitStack):
     """A tentative placement in progress. Each Pod sees the earlier ones on their nodes. ``close``, or leaving a ``with`` block, undoes it.
@@ -22,7 +25,7 @@ class DryRun(ExitStack):
     Args:
         engine: The scheduler's engine.
         infos: The parsed Pods, in the order in which they are placed.
-        limit_N: How many of the Pods each node may take; None for no limit.
+        limits: Where the Pods may go; None for anywhere.
         precedes_binding: Whether the Pods are to be bound after ``finish``.
 
     Attributes:
@@ -31,13 +34,11 @@ class DryRun(ExitStack):
         is_reserved: Whether Reserve also runs for the plugins that cannot undo it, so that the binding must not repeat it.
     """
 
-    def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None, precedes_binding: bool = False) -> None:
+    def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limits: Limits | None, precedes_binding: bool = False) -> None:
         super().__init__()
         self._engine = engine
         self.infos = infos
-        count = engine.row_count
-        # How many more Pods each node may take. ``limit_N`` is padded with zeros, or cut, to the current number of nodes.
-        self._remaining_N = None if limit_N is None else _resized(limit_N, count)
+        self._limits = limits
         self.rows: list[int] = []
         self._user_code = _user_code(engine, infos[0])
         is_gang = len(infos) > 1
@@ -46,7 +47,7 @@ class DryRun(ExitStack):
             self._skips = RESERVING_NODES
         else:
             self._skips = CHOOSING_NODES if is_gang or precedes_binding else ONE_POD
-        self.overrides_scheduler = limit_N is not None
+        self.overrides_scheduler = limits is not None
         self.trial = self._tie_trial = self.enter_context(engine.trial())  # the scheduler transaction
         self._inner = self.enter_context(ExitStack())
         if self.is_reserved:  # an inner one undoes the Pods, so that ``finish`` can keep the random state that breaks ties
@@ -64,9 +65,17 @@ class DryRun(ExitStack):
 
     def feasible(self) -> Bools:
         """Return which nodes can take the next Pod."""
-        if self._remaining_N is None:
+        if self._limits is None:
             return self._engine.feasible_N(self.next_info)
-        return self._engine.filters.feasible_N(self.next_info, allowed_N=self._remaining_N > 0)
+        return self._engine.filters.feasible_N(self.next_info, allowed_N=self._allowed_N(self._limits))
+
+    def _allowed_N(self, limits: Limits) -> Bools:
+        """Return which nodes the limits leave to the next Pod."""
+        count = self._engine.row_count
+        if isinstance(limits, list):
+            return np.asarray(np.arange(count) == limits[len(self.rows)])
+        limit_N = _resized(limits, count)  # the number of nodes may have changed
+        return limit_N > (np.bincount(self.rows, minlength=count) if self.rows else 0)
 
     def place_next(self, row: int | None) -> bool:
         """Choose the next Pod's node and place the Pod there. Return whether that worked.
@@ -82,8 +91,6 @@ class DryRun(ExitStack):
         if rejection is not None:
             return False
         self.rows.append(row)
-        if self._remaining_N is not None:
-            self._remaining_N[row] -= 1
         return True
 
     def place_rest(self) -> bool:
@@ -115,7 +122,7 @@ class DryRun(ExitStack):
 
     def _best_row(self) -> int:
         """Return the scheduler's choice if the limits allow it, or else the allowed node with the highest score; -1 if none fits."""
-        if self._remaining_N is None:
+        if self._limits is None:
             return self._schedulers_row()
         allowed_N = self.feasible()
         allowed_rows = allowed_N.nonzero()[0]
@@ -161,4 +168,4 @@ def _user_code(engine: SchedulingEngine, info: PodInfo) -> UserCode:
 
 
 def _resized(values: Ints, count: int) -> Ints:
-    return values[:count].copy() if len(values) >= count else np.pad(values, (0, count - len(values)))
+    return values[:count] if len(values) >= count else np.pad(values, (0, count - len(values)))

@@ -12,8 +12,8 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler import PodInfo
-from kubesim.scheduler.loop import DryRun, SchedulingLoop
-from kubesim.scheduler.state import Bools, Ints
+from kubesim.scheduler.loop import DryRun, Limits, SchedulingLoop
+from kubesim.scheduler.state import Bools
 
 
 class PodOffers:
@@ -42,7 +42,7 @@ class PodOffers:
         self._node_names: list[Any] = self._engine.node_table().names
         self._gang_pods = gang_pods
         self._is_offering = False
-        self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
+        self._node_limits: dict[int, Limits] = {}  # by unit
         self._forbidden: dict[int, list[str]] = {}  # unit -> the uids of its Pods if the scheduler has parked them
         self._preemptors: set[int] = set()  # the forbidden units that the scheduler would have preempted for
         self._placement: DryRun | None = None  # of the unit at which the scheduler is paused, if it needs one
@@ -63,9 +63,9 @@ class PodOffers:
         self._update_pausing()
         self._delegate_to_scheduler()
 
-    def confine(self, unit: int, limit_N: Ints) -> None:
-        """Limit how many Pods of a unit each node may take. The limits apply only to the scheduler's next attempt at that unit."""
-        self._node_limits[unit] = limit_N
+    def confine(self, unit: int, limits: Limits) -> None:
+        """Limit where the Pods of a unit may go. The limits apply only to the scheduler's next attempt at that unit."""
+        self._node_limits[unit] = limits
         self._pause.set_enabled(True)
 
     def forbid(self, unit: int) -> None:
@@ -168,8 +168,8 @@ class PodOffers:
         """
         if self._placement is not None or self._only_row is not None:
             return
-        limit_N = None if info.facts.group else self._node_limits.get(pod)
-        rows = [] if limit_N is None else (limit_N > 0).nonzero()[0].tolist()
+        limits = None if info.facts.group else self._node_limits.get(pod)
+        rows = [] if limits is None or isinstance(limits, list) else (limits > 0).nonzero()[0].tolist()
         if len(rows) == 1 and self._engine.is_sure_to_reserve(info, rows[0]):
             self._only_row = rows[0]
             del self._node_limits[pod]
@@ -180,15 +180,15 @@ class PodOffers:
         """Start the placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
         pods = self._gang_pods(pod)
         infos = self._pause.pods()
-        limit_N = self._node_limits.pop(pods[0], None)
+        limits = self._node_limits.pop(pods[0], None)
         if len(infos) != len(pods):  # not all Pods of the unit wait in the scheduler
             return None
         if self._is_offering and len(pods) > 1:
-            with DryRun(self._engine, infos, limit_N) as dry_run:
+            with DryRun(self._engine, infos, limits) as dry_run:
                 needs_placement = dry_run.place_rest()  # whether the whole gang fits
         else:
-            needs_placement = limit_N is not None
-        return DryRun(self._engine, infos, limit_N, precedes_binding=True) if needs_placement else None
+            needs_placement = limits is not None
+        return DryRun(self._engine, infos, limits, precedes_binding=True) if needs_placement else None
 
     def _end_placement(self, placement: DryRun) -> None:
         """Undo a placement that is complete or cannot go on, and resume the scheduler: with its nodes, if they are to be used."""

@@ -28,7 +28,7 @@ from kubesim.errors import warn_caller
 from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.scheduler import PodInfo, Routes, SchedulingEngine
-from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.scheduler.loop import Limits, SchedulingLoop
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.amounts import Amounts
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
@@ -108,9 +108,14 @@ class Player(JobFeed):
         return []
 
     @cached_property
-    def on_scheduler_restart(self) -> list[Callable[[], object]]:
-        """Callbacks for when a new ``scheduler`` has replaced one that crashed."""
+    def on_scheduler_outage(self) -> list[Callable[[], object]]:
+        """Callbacks for the beginning and the end of each outage of the scheduler. ``is_scheduler_down`` tells which it is."""
         return []
+
+    @property
+    def is_scheduler_down(self) -> bool:
+        """Whether a fault has stopped the scheduler, or the apiserver that it needs."""
+        return False
 
     @cached_property
     def offers(self) -> PodOffers:
@@ -185,9 +190,9 @@ class Player(JobFeed):
             return range(pod, pod + 1)
         return self.progress.pods_of(self.progress.unit_of(pod))
 
-    def confine(self, pod: int, limit_N: Ints) -> None:
-        """Limit how many Pods of the unit of ``pod`` each node may take, the next time that the scheduler tries the unit."""
-        self.offers.confine(pod, limit_N)
+    def confine(self, pod: int, limits: Limits) -> None:
+        """At the scheduler's next attempt at the unit of ``pod``, limit how many of its Pods each node takes, or give each Pod a row."""
+        self.offers.confine(pod, limits)
 
     def forbid_placement(self, unit: int) -> None:
         """Until ``allow_placement``, let the scheduler only report why a unit does not fit: it must neither bind it nor preempt for it."""

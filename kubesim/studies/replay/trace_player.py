@@ -22,7 +22,7 @@ from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.results.attempts import Submitted, Times
 from kubesim.results.tabulate import tabulate
-from kubesim.scheduler import PodInfo
+from kubesim.scheduler import GpuDevices, PodInfo
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.studies.replay.cluster_containers import ClusterContainers
 from kubesim.studies.replay.cluster_pods import USER, ClusterPodStore, key_of
@@ -33,10 +33,7 @@ from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
-SCHEDULER_CRASHED = (
-    "after a crash of the scheduler, the nodes that a batch queue, an allocator or a policy sees and chooses may be wrong; "
-    "to model the outage, use the fault pause"
-)
+PLUGINS_KEEP_STATE = "with a batch queue, an allocator or a policy, a crash only pauses the scheduler, so your plugins keep their state"
 
 
 class ClusterPlayer(Player, TraceFeed):
@@ -58,14 +55,21 @@ class ClusterPlayer(Player, TraceFeed):
         if self.faults is not None:
             self.faults.on_begin.append(self._on_fault)
         self._stall_detector = None if cluster.autoscaler is None else StallDetector(self, cluster.autoscaler)
-        self._has_new_scheduler = False
+        self._has_survived_crash = False
         assert isinstance(cluster.parts, LocalControlPlane)
-        cluster.parts.on_scheduler_restart.append(self._follow_restart)
+        self._control_plane = cluster.parts
+        cluster.parts.on_scheduler_outage = self.on_scheduler_outage
+        cluster.parts.scheduler_survives_crash = self._scheduler_survives_crash
 
-    def _follow_restart(self) -> None:
-        self._has_new_scheduler = True
-        for callback in self.on_scheduler_restart:
-            callback()
+    def _scheduler_survives_crash(self) -> bool:
+        """A batch queue, an allocator and a policy work on the scheduler's node table, and users' code holds its rows. So it must stay."""
+        self._has_survived_crash = bool(self.on_scheduler_outage) or "offers" in vars(self)
+        return self._has_survived_crash
+
+    @property
+    def is_scheduler_down(self) -> bool:
+        """Whether a fault has stopped the scheduler, or the apiserver that it needs."""
+        return self._control_plane.is_scheduler_paused
 
     def _new_store(self, trace: Trace) -> ClusterPodStore:
         return ClusterPodStore(self.cluster, self, trace, self.pods)
@@ -108,9 +112,8 @@ class ClusterPlayer(Player, TraceFeed):
         store = self._store
         notes: list[object] = list(cluster.warnings)
         notes += self._stall_detector.warnings() if self._stall_detector else ()
-        has_queue_or_policy = self.on_scheduler_restart or "offers" in vars(self)
-        if self._has_new_scheduler and has_queue_or_policy:  # ``offers`` and ``amounts`` stay with the scheduler for which they were made
-            notes.append(SCHEDULER_CRASHED)
+        if self._has_survived_crash and any(plugin is not GpuDevices for plugin in cluster.config.scheduler_plugins):
+            notes.append(PLUGINS_KEEP_STATE)
         if store.quota_rejected:
             first_location = self._location(store.quota_rejected[0])
             notes.append(f"a ResourceQuota still refuses {len(store.quota_rejected):,} Pods, the first at {first_location}")

@@ -113,7 +113,7 @@ def draw_long_case(rng):
     columns = {name: np.asarray(values).tolist() for name, values in pools.draw_jobs(numbers, pool_count).items()}
     jobs, owners = give_owners(rng, [dict(zip(columns, row)) for row in zip(*columns.values())])
     queue = draw_queue(rng, owners)
-    options = pools.draw_options(numbers, queue)
+    options = pools.draw_options(numbers)
     if rng.random() < 0.2:
         options["speed"] = replay_cases.by_neighbours
     return Case(jobs, pools.draw_nodes(numbers, pool_count), options | {"queue": queue})

@@ -57,6 +57,7 @@ THEMES = {
     "misfit-pods": Theme(SUSPENDING, SUSPENDED | {"searched_gains", "unread_nodes"}, kinds=("pods", "shares"), ranks=FALLING_RANKS),
     "misfit-gangs": Theme(SUSPENDING, SUSPENDED, kinds=("gangs",), ranks=FALLING_RANKS),
     "suspended-gangs": Theme(SUSPENDING, {"indexed_victims", "displacing_gangs"}, kinds=("gangs",)),
+    "unequal-gangs": Theme(SUSPENDING, {"indexed_victims", "packed_gangs"}, kinds=("uneven",)),
     "dropped-index": Theme(SUSPENDING, {"dropped_indexes"}, work_allowance=5),
     "siblings": Theme(SUSPENDING, SUSPENDED | {"planned_siblings"}, ("siblings",), node_counts=FEW_NODES, showing_seed=0),
     "odd-gangs": Theme(SUSPENDING, SUSPENDED | {"repeated_plans"}, ("uneven", "sharing-gangs"), node_counts=FEW_NODES, showing_seed=0),
@@ -71,7 +72,7 @@ ALL_DISTURBANCES = (*DISTURBANCES, "latency", "filter", "autoscaler")
 DISTURBED_THEMES = {
     "overtaking-faults": disturbed(BatchQueue(blocking=False), {"bounded_blocks"}, "faults", ALL_DISTURBANCES, showing_seed=8),
     "backfill-faults": disturbed(BatchQueue(backfill=True), {"indexed_reservations", "rebuilt_trees"}, "faults", ALL_DISTURBANCES),
-    "backfill-speeds": disturbed(BatchQueue(backfill=True), {"indexed_reservations"}, "speeds", ALL_DISTURBANCES, showing_seed=8),
+    "backfill-speeds": disturbed(BatchQueue(backfill=True), {"indexed_reservations"}, "speeds", ALL_DISTURBANCES),
     "conservative-speeds": disturbed(CONSERVATIVE, {"indexed_reservations"}, "speeds", ALL_DISTURBANCES, showing_seed=8),
     "suspended-faults": disturbed(SUSPENDING, SUSPENDED | {"rebuilt_trees", "set_back_residents"}, "faults", showing_seed=4),
     "suspended-speeds": disturbed(SUSPENDING, SUSPENDED, "speeds", ranks=FALLING_RANKS, showing_seed=8),

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim import BatchQueue
 from kubesim._core.batch.summaries import REQUESTS
-from kubesim.studies.replay.batch import assembly, ordering
+from kubesim.studies.replay.batch import capacity, ordering
 
 pytestmark = pytest.mark.slow
 
@@ -60,11 +60,11 @@ def draw_jobs(rng, pool_count):
     return jobs | {"gpu": rng.choice([0, 0.3, 0.7, 1, 2], JOB_COUNT), "priority": rng.choice([0, 0, 5], JOB_COUNT)}
 
 
-def draw_options(rng, queue):
+def draw_options(rng):
     options = {}
     if rng.random() < 0.3:
         options["quotas"] = {"*": {"cpu": 40}}
-        options["borrowing"] = queue.backfill != "conservative" and rng.random() < 0.5  # see ``needs_coarse_filter``
+        options["borrowing"] = rng.random() < 0.5
     if rng.random() < 0.2:
         options["restart_cost"] = "2s"
     if rng.random() < 0.15:
@@ -76,6 +76,10 @@ def sizes_that_always_pass(trace, queue, nodes):
     return np.zeros((trace.job_count, REQUESTS + nodes.request_PR.shape[1]), np.int64)
 
 
+def one_partition(player, sample_jobs):
+    return np.zeros(len(sample_jobs), np.int64)
+
+
 @pytest.mark.parametrize("name", QUEUES)
 @settings(phases=[Phase.generate], max_examples=settings().max_examples // 4)  # a smaller seed is no simpler
 @given(seed=st.integers(0, 2**32))
@@ -85,10 +89,10 @@ def test_a_queue_on_pools_gives_the_results_of_one_without_shortcuts(name, seed)
     nodes = draw_nodes(rng, pool_count)
     jobs = draw_jobs(rng, pool_count)
     rank = str(rng.choice(list(RANKS)))
-    options = draw_options(rng, QUEUES[name])
+    options = draw_options(rng)
 
     found = kubesim.replay(jobs, nodes, queue=QUEUES[name]._replace(rank=rank), **options)
-    with patch.object(ordering, "_job_sizes", sizes_that_always_pass), patch.object(assembly, "needs_coarse_filter", return_value=True):
+    with patch.object(ordering, "_job_sizes", sizes_that_always_pass), patch.object(capacity, "_assign_partitions", one_partition):
         expected = kubesim.replay(jobs, nodes, queue=QUEUES[name]._replace(rank=RANKS[rank]), **options)
 
     assert found.pods == expected.pods

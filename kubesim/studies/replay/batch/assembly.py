@@ -34,7 +34,7 @@ from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import SortKeys
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import CONSERVATIVE, SHARE_RANKS, BatchQueue
-from kubesim.studies.replay.batch.ordering import gate_order, is_strict, needs_coarse_filter, queue_order, share_order
+from kubesim.studies.replay.batch.ordering import gate_order, is_strict, queue_order, share_order
 from kubesim.studies.replay.batch.plugin_inputs import PluginTrials
 from kubesim.studies.replay.batch.pools import PoolRoom
 from kubesim.studies.replay.batch.shares import fair_shares
@@ -94,14 +94,7 @@ def attach_queue(
 
     # The model of the jobs and the nodes.
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
-    nodes = QueueNodes(
-        player,
-        jobs,
-        interference,
-        is_autoscaled=player.autoscaler is not None,
-        may_merge_nodes=not needs_scheduler,
-        has_one_partition=needs_coarse_filter(queue, quota),
-    )
+    nodes = QueueNodes(player, jobs, interference, is_autoscaled=player.autoscaler is not None, may_merge_nodes=not needs_scheduler)
     nodes.allow_shortcuts()
     if queue.backfill:
         nodes.add_timeline()
@@ -120,7 +113,7 @@ def attach_queue(
     if queue.suspend:
         strategy: Strategy = _suspending_strategy(queue, nodes, fit, order, quota, may_be_sparse=not index_obstacle)
     else:
-        strategy = _in_order_strategy(player, queue, nodes, fit, order)
+        strategy = _in_order_strategy(player, queue, nodes, fit, order, quota)
     dispatcher = Dispatcher(player, strategy, quota, nodes, timing, is_polled=isinstance(player, ArrayLoop), shares=shares)
     if isinstance(player, ArrayLoop):
         player.poll(dispatcher)
@@ -139,9 +132,7 @@ def attach_queue(
     if nodes.may_change:
         nodes.on_change += [stalls.on_nodes_change, dispatcher.on_nodes_change]
         _watch_nodes(player, nodes, config.watch_latency_ns)
-        player.on_scheduler_restart.append(nodes.follow_restart)
-        if needs_scheduler:  # the trials during the outage were answered from an outdated state
-            player.on_scheduler_restart.append(dispatcher.on_nodes_change)
+        _watch_scheduler(player, nodes, dispatcher, config.watch_latency_ns)
     if queue.suspend and nodes.has_other_pods:
         _retry_forbidden_units(player, nodes, config.watch_latency_ns)
     time_slices = None
@@ -166,6 +157,7 @@ def attach_allocator(
     if nodes.may_change:
         nodes.on_change.append(allocations.dispatcher.on_nodes_change)
         _watch_nodes(player, nodes, latency_ns=0)
+        _watch_scheduler(player, nodes, allocations.dispatcher, latency_ns=0)
     return AttachedQueue(allocations.dispatcher, state, allocations, nodes, index_obstacle="an allocator")
 
 
@@ -211,9 +203,11 @@ def _suspending_strategy(
     return SuspendingStrategy(fit, order, nodes.shape_J, queue.blocking, quota, sparse)
 
 
-def _in_order_strategy(player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest, order: Order) -> InOrderStrategy:
+def _in_order_strategy(
+    player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest, order: Order, quota: Quota | None
+) -> InOrderStrategy:
     """Return the strategy that starts jobs in order, with reservations if the queue backfills."""
-    reservations = None if nodes.timeline is None else Reservations(fit, nodes.timeline, queue.backfill == CONSERVATIVE)
+    reservations = None if nodes.timeline is None else Reservations(fit, nodes.timeline, quota, queue.backfill == CONSERVATIVE)
     return InOrderStrategy(fit, order, lambda: nodes.shape_J, queue.blocking, reservations, _may_preempt(player, nodes.has_other_pods))
 
 
@@ -271,3 +265,21 @@ def _watch_nodes(player: Player, nodes: QueueNodes, latency_ns: int) -> None:
             player.kernel.at(due_ns, check, priority=PRIORITY_LAST - 1)  # just before the dispatcher's own event of that time
 
     player.on_nodes_change.append(changed)
+
+
+def _watch_scheduler(player: Player, nodes: QueueNodes, dispatcher: Dispatcher, latency_ns: int) -> None:
+    """Make no decision during an outage of the scheduler, nor afterwards until the scheduler has caught up with the cluster."""
+
+    def resume() -> None:
+        if not player.is_scheduler_down:  # another outage may have begun
+            dispatcher.lacks_scheduler = False
+            nodes.refresh()
+            dispatcher.on_nodes_change()
+
+    def changed() -> None:
+        dispatcher.lacks_scheduler = True
+        if not player.is_scheduler_down:
+            player.kernel.at(player.kernel.now_ns + latency_ns, resume, priority=PRIORITY_LAST - 1)
+
+    dispatcher.lacks_scheduler = player.is_scheduler_down
+    player.on_scheduler_outage.append(changed)

@@ -76,22 +76,10 @@ class NodeCapacity:
         pods = player.trace.first_pod_J[self._sample_jobs].tolist()
         return [player.engine.parse(player.pods.stored_object(pod, uid="sample")) for pod in pods]
 
-    def follow_restart(self) -> bool:
-        """Read the table of a restarted scheduler from now on. Return False instead if a known node has a different row there."""
-        new_table = self._player.engine.node_table()
-        count = self.table.row_count
-        if new_table.names[:count] != self.table.names[:count]:
-            return False
-        self.table = new_table
-        vars(self).pop("_sample_pods", None)  # the old engine has parsed them
-        return True
-
     def refresh(self) -> bool:
         """Read the node table again, and return whether the capacity or the masks have changed."""
         table = self.table
         count = table.row_count
-        if self._interference.has_faults and count != self._player.engine.row_count:
-            raise ValueError("a batch queue cannot follow these changes of the nodes across a crash of the scheduler; use the fault pause")
         columns = [table.column(name) for name in self._resource_names]
         allocatable_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
         allowed_MN = np.array([self._allowed_N(pod) for pod in self._sample_pods], bool).reshape(len(self._sample_pods), count)
@@ -152,6 +140,11 @@ class NodeCapacity:
         ever_allowed_N = self._ever_allowed_MN[self.mask_J[job]]
         at_peak = int(pod_counts(self._peak_NR[ever_allowed_N], request_R).sum())
         return at_peak - self.count_fitting(job, request_R, self.size_NC)
+
+    def has_other_pods_below(self, priority: int) -> bool:
+        """Return whether a Pod from outside the trace is on a node, and has a lower priority than this."""
+        infos = (info for row in range(self.table.row_count) for info in self.table.pods[row].values())
+        return any(info.facts.priority < priority and not self._player.is_trace_pod(info) for info in infos)
 
     def _used_by_others(self, count: int) -> Ints:
         """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""

@@ -36,7 +36,6 @@ class QueueNodes:
         interference: What else affects the nodes.
         is_autoscaled: Whether an autoscaler adds and removes nodes.
         may_merge_nodes: Whether resource amounts, node selectors and taints alone determine where a Pod fits.
-        has_one_partition: Whether to summarise the free resources of all nodes together, whatever the jobs select.
 
     Attributes:
         capacity: What each node offers to the trace's Pods.
@@ -45,20 +44,10 @@ class QueueNodes:
         smallest_pod_JR: The requests of each job's last Pod, which is its smallest.
         has_unequal_pods_J: Whether a job's Pods have different requests.
         count_J: How many Pods of each job must start together.
-        partition_M: A number that is equal for masks whose free resources are summarised together.
         on_change: Callbacks that run when ``refresh`` has changed the model.
     """
 
-    def __init__(
-        self,
-        player: Player,
-        jobs: Jobs,
-        interference: NodeInterference,
-        *,
-        is_autoscaled: bool,
-        may_merge_nodes: bool,
-        has_one_partition: bool = False,
-    ) -> None:
+    def __init__(self, player: Player, jobs: Jobs, interference: NodeInterference, *, is_autoscaled: bool, may_merge_nodes: bool) -> None:
         trace = player.trace
         self._player = player
         self.has_other_pods = interference.has_other_pods
@@ -77,9 +66,8 @@ class QueueNodes:
             self.request_PR = np.ones((trace.pod_count, 1), np.int64)  # each Pod requests one slot of that node
 
         self._describe_jobs()
-        self.partition_M = np.zeros_like(capacity.partition_M) if has_one_partition else capacity.partition_M
         gpu_milli_P = self.gpu_milli(self.request_PR)
-        self.node_resources = NodeResources(jobs, self.request_PR, gpu_milli_P, capacity.mask_J, Partitions(self.partition_M))
+        self.node_resources = NodeResources(jobs, self.request_PR, gpu_milli_P, capacity.mask_J, Partitions(capacity.partition_M))
         self.node_resources.resize(capacity.size_NC, capacity.allowed_MN)
         self.timeline: Timeline | None = None
 
@@ -127,11 +115,6 @@ class QueueNodes:
             self.timeline.resize()
         for callback in self.on_change:
             callback()
-
-    def follow_restart(self) -> None:
-        """Read the changes of the nodes that a crashed scheduler has missed."""
-        if self.capacity.follow_restart():
-            self.refresh()
 
     def row_of(self, node_name: str) -> int:
         """Return the row of a node that a Pod was just bound to. Refresh the model first if the node is new to it."""

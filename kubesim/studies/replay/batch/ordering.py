@@ -35,15 +35,6 @@ def is_strict(queue: BatchQueue) -> bool:
     return queue.blocking and not queue.backfill
 
 
-def needs_coarse_filter(queue: BatchQueue, quota: Quota | None) -> bool:
-    """Return whether the filter must judge jobs only by one summary of all nodes.
-
-    Conservative backfilling makes reservations for the jobs within their quota only while one of them passes the filter. A stricter
-    filter would end that sooner, and so let more borrowing jobs overtake them.
-    """
-    return queue.backfill == CONSERVATIVE and quota is not None and quota.borrowing
-
-
 def gate_order(columns: JobColumns, quota: Quota) -> Order:
     """Return the order of jobs that wait only for their quota: by priority, and then by arrival."""
     job_filter = JobFilter(_no_sizes(columns.trace), quota)
@@ -82,13 +73,12 @@ def _skips_by_size(queue: BatchQueue) -> bool:
 def _job_filter(trace: Trace, queue: BatchQueue, nodes: QueueNodes, quota: Quota | None) -> tuple[JobFilter, Ints]:
     """Return the filter that rules out the jobs that cannot start, and their sizes."""
     size_JX = _job_sizes(trace, queue, nodes) if _skips_by_size(queue) else _no_sizes(trace)
-    counts_pods = not needs_coarse_filter(queue, quota)
-    return JobFilter(size_JX, None if queue.suspend else quota, nodes.node_resources, nodes.timeline, counts_pods), size_JX
+    return JobFilter(size_JX, None if queue.suspend else quota, nodes.node_resources, nodes.timeline), size_JX
 
 
 def _groups(trace: Trace, queue: BatchQueue, nodes: QueueNodes, by_owner: bool) -> Ints:
     """Return a number for each job that sorts by partition, and then perhaps by owner."""
-    group_J: Ints = nodes.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
+    group_J: Ints = nodes.capacity.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
     return (group_J << len(trace.owners).bit_length()) | trace.owner_J if by_owner else group_J
 
 

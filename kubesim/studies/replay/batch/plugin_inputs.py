@@ -8,7 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from kubesim.scheduler import RetryTimers
-from kubesim.scheduler.state import Bools, Ints
+from kubesim.scheduler.loop import Limits
+from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.batch.trials import SchedulerTrials
 from kubesim.studies.replay.player import Player
 
@@ -27,21 +28,20 @@ class PluginTrials(SchedulerTrials):
         self._sample_count = 0
         player.on_bind.append(self._on_bind)
         player.on_job_end.append(self._on_job_end)
-
-    def _connect(self) -> None:
-        super()._connect()
         self._clock = self._engine._kubesim_clock
-        self._metrics = self._player.scheduler.metrics_feed
+        self._metrics = player.scheduler.metrics_feed
         if self._metrics is not None:
             self._metrics.on_sample.append(self._on_sample)
 
-    def fits(self, unit: int, limit_N: Ints | None) -> bool:
+    def fits(self, unit: int, limits: Limits | None) -> bool:
         """As in the base class."""
-        return self._ask(super().fits, unit, limit_N)
+        return self._ask(super().fits, unit, limits)
 
-    def fits_without_delaying(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> bool:
+    def fits_without_delaying(
+        self, unit: int, limits: Limits, blocked_unit: int, packed_rows: list[int] | None, ending_pods: Sequence[int]
+    ) -> bool:
         """As in the base class."""
-        return self._ask(super().fits_without_delaying, unit, limit_N, blocked_unit, ending_pods)
+        return self._ask(super().fits_without_delaying, unit, limits, blocked_unit, packed_rows, ending_pods)
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
         """As in the base class."""

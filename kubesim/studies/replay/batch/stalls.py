@@ -69,7 +69,8 @@ class Wait(NamedTuple):
 class Stalls:
     """Handles the stalled units of ``dispatcher``, which calls ``on_too_large`` and ``on_blocked``.
 
-    ``holds_up_others`` says whether a unit that cannot start delays later ones. If it does not, ``on_blocked`` does nothing.
+    ``holds_up_others`` says whether a unit that cannot start delays later ones. If it does not, ``on_blocked`` acts only if a
+    waiting job could preempt Pods from outside the trace. Only the scheduler can do that, and only for Pods that exist.
 
     The queue has one ``Wait``, and not one for each unit. A unit that is blocked behind one that was just set aside continues the same
     wait, so that a row of stalled units does not take one timeout each.
@@ -111,7 +112,7 @@ class Stalls:
 
         ``is_submitted`` says that the unit's Pods have been created already, and are pending in the scheduler.
         """
-        if not self._holds_up_others or self.awaits_plugin(unit, is_submitted):
+        if not (self._holds_up_others or self._may_preempt_other_pods()) or self.awaits_plugin(unit, is_submitted):
             return
         outlook = self._outlook(unit, self._nodes.node_resources.free())
         may_get_nodes = not outlook.is_hopeless
@@ -139,7 +140,7 @@ class Stalls:
             self._dispatcher.unpark(unit)
             self._wait = None
         for unit, parked in list(self._parked.items()):
-            if self._nodes.node_resources.fits_empty(unit) and (parked.was_too_large or self._fit.fits_now(unit)):
+            if self._nodes.node_resources.fits_empty(unit) and (parked.was_too_large or self._fit.can_place(unit)):
                 del self._parked[unit]
                 self._dispatcher.unpark(unit)
                 self._wait = None
@@ -150,6 +151,15 @@ class Stalls:
         if jobs := sorted({trace.job_P[unit] for unit in self._parked}):
             count = format_count(len(jobs), "job")
             yield f"the queue has set aside {count} that the nodes cannot hold, the first at {trace.location(jobs[0])}"
+
+    def _may_preempt_other_pods(self) -> bool:
+        """Return whether any waiting job has a higher priority than some Pod from outside the trace."""
+        if not self._nodes.has_other_pods:
+            return False
+        trace = self._player.trace
+        templates = np.unique(trace.template_J[self._dispatcher.jobs.waiting()])
+        priorities = [trace.templates[template].spec.get("priority") or 0 for template in templates]
+        return bool(priorities) and self._nodes.capacity.has_other_pods_below(max(priorities))
 
     def _timeout_ns(self, may_get_nodes: bool, is_submitted: bool) -> int:
         """Return how long the queue is to wait for its blocked unit."""

@@ -11,62 +11,65 @@ A unit is identified by its first Pod, and its last Pod is its smallest. An arra
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Any
 
 import numpy as np
 
+from kubesim._core.array_loop.loop import ArrayLoop
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import without_field
 from kubesim.scheduler import PodInfo, Trial
-from kubesim.scheduler.loop import DryRun, are_filters_node_local, are_filters_pure, foretells_nodes
+from kubesim.scheduler.loop import DryRun, Limits, are_filters_node_local, are_filters_pure, foretells_nodes
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.player import Player
 
 
 class SchedulerTrials:
-    """The trials that the compiled batch queue calls. The argument ``limit_N`` is how many of the unit's Pods each node may take.
+    """The trials that the compiled batch queue calls. The argument ``limits`` says where the unit's Pods may go.
 
     ``player`` creates the Pods of the trace as their jobs arrive, and knows which of them are running.
     """
 
     def __init__(self, player: Player) -> None:
         self._player = player
-        self._connect()
-        player.on_scheduler_restart.append(self._connect)
-
-    def _connect(self) -> None:
-        """Ask the player's present scheduler from now on."""
-        self._engine = self._player.engine
+        self._engine = player.engine
         self.has_pods_below = self._engine.has_pods_below  # (priority) -> whether any Pod has a lower one; for preemption
         self._possible_rows_cache: dict[int, Bools] = {}  # by unit
         self._cached_node_version = -1  # the engine's ``node_version`` for which that cache is valid
 
-    def fits(self, unit: int, limit_N: Ints | None) -> bool:
+    def fits(self, unit: int, limits: Limits | None) -> bool:
         """Return whether the scheduler can place a unit now."""
-        with DryRun(self._engine, self._parsed_pods(unit), limit_N) as run:
+        with DryRun(self._engine, self._parsed_pods(unit), limits) as run:
             return run.fits()
 
-    def fits_without_delaying(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> bool:
+    def fits_without_delaying(
+        self, unit: int, limits: Limits, blocked_unit: int, packed_rows: list[int] | None, ending_pods: Sequence[int]
+    ) -> bool:
         """Return whether ``unit`` can start now without delaying ``blocked_unit``, which waits for ``ending_pods`` to end.
 
-        If ``unit`` fits now, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node. For a single Pod
-        whose scores must not run in a trial, it allows each node on which the Pod would cause no delay.
+        If ``unit`` fits now, an array of ``limits`` is overwritten with the number of its Pods that the trial put on each node. For a
+        single Pod whose scores must not run in a trial, it allows each node on which the Pod would cause no delay.
+
+        ``packed_rows`` are as in ``earliest``, for the blocked unit.
         """
         infos = self._parsed_pods(unit)
         if not foretells_nodes(self._engine, infos):
-            rows = self._harmless_rows(unit, limit_N, blocked_unit, ending_pods)
-            limit_N[:] = 0
-            limit_N[rows] = 1
+            assert not isinstance(limits, list)  # only a gang gets a row for each Pod
+            rows = self._harmless_rows(unit, limits, blocked_unit, packed_rows, ending_pods)
+            limits[:] = 0
+            limits[rows] = 1
             return bool(rows)
         running = self._player.placed_infos()
-        with DryRun(self._engine, infos, limit_N) as run:
+        with DryRun(self._engine, infos, limits) as run:
             if not run.place_rest():
                 return False
             _remove_pods(run.trial, running, ending_pods)
-            limit_N[:] = np.bincount(run.rows, minlength=len(limit_N))
-            return self.fits(blocked_unit, None)
+            if not isinstance(limits, list):
+                limits[:] = np.bincount(run.rows, minlength=len(limits))
+            return self._fits_somehow(blocked_unit, packed_rows)
 
-    def _harmless_rows(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> list[int]:
+    def _harmless_rows(
+        self, unit: int, limit_N: Ints, blocked_unit: int, packed_rows: list[int] | None, ending_pods: Sequence[int]
+    ) -> list[int]:
         """Return the nodes on which a single Pod fits now, and leaves room for ``blocked_unit`` once ``ending_pods`` have ended."""
 
         def is_harmless(row: int) -> bool:
@@ -74,7 +77,7 @@ class SchedulerTrials:
                 if not run.place_next(row):
                     return False
                 _remove_pods(run.trial, running, ending_pods)
-                return self.fits(blocked_unit, None)
+                return self._fits_somehow(blocked_unit, packed_rows)
 
         running = self._player.placed_infos()
         with DryRun(self._engine, self._parsed_pods(unit), limit_N) as run:
@@ -84,29 +87,32 @@ class SchedulerTrials:
         # Only the nodes that the blocked unit would take need a trial each. One trial stands for all others.
         with self._engine.trial() as trial:
             _remove_pods(trial, running, ending_pods)
-            needed_rows = set(self._try_placement(blocked_unit))
+            needed_rows = set(self._try_placement(blocked_unit, packed_rows))
         harmless_rows = [row for row in feasible_rows if row in needed_rows and is_harmless(row)]
         other_rows = [row for row in feasible_rows if row not in needed_rows]
         return harmless_rows + other_rows if any(map(is_harmless, other_rows)) else harmless_rows
 
+    def _fits_somehow(self, unit: int, packed_rows: list[int] | None) -> bool:
+        return self.fits(unit, None) or (packed_rows is not None and self.fits(unit, packed_rows))
+
     def _is_node_local(self, unit: int) -> bool:
         return are_filters_node_local(self._engine, self._parsed_pods(unit))
 
-    def earliest(self, unit: int, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
+    def earliest(self, unit: int, packed_rows: list[int] | None, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
         """Return the earliest time from ``start_ns`` on at which a unit fits, and the node row of each of its Pods.
 
         ``ends`` is a sorted list of (expected end time, Pod) pairs for the running Pods. If the unit never fits, the returned time is
-        ``ENDLESS_NS``.
+        ``ENDLESS_NS``. A gang of unequal Pods has ``packed_rows``, which are tried if the scheduler's own choices fail.
         """
         running = self._player.placed_infos()
         with self._engine.trial() as trial:
             # Remove the running Pods in the order in which they end, until the unit fits.
             for end_ns, group in groupby(ends, itemgetter(0)):
-                if end_ns > start_ns and (rows := self._try_placement(unit)):
+                if end_ns > start_ns and (rows := self._try_placement(unit, packed_rows)):
                     return start_ns, rows
                 _remove_pods(trial, running, [pod for _, pod in group])
                 start_ns = max(start_ns, end_ns)
-            rows = self._try_placement(unit)
+            rows = self._try_placement(unit, packed_rows)
         return start_ns if rows else ENDLESS_NS, rows
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
@@ -130,10 +136,12 @@ class SchedulerTrials:
             possible_N = self._engine.filters.acceptable_to_extenders_N(self._parsed_pods(unit)[-1], possible_N)
         return np.pad(possible_N, (0, max(row_count - len(possible_N), 0)))
 
-    def _try_placement(self, unit: int) -> list[int]:
-        """Return the node row that the scheduler would choose for each Pod of a unit, or [] if the unit does not fit."""
+    def _try_placement(self, unit: int, packed_rows: list[int] | None) -> list[int]:
+        """Return the node row that the scheduler would choose for each Pod of a unit, or else ``packed_rows``; [] if neither fits."""
         with DryRun(self._engine, self._parsed_pods(unit), None) as run:
-            return run.rows if run.place_rest() else []
+            if run.place_rest():
+                return run.rows
+        return packed_rows if packed_rows and self.fits(unit, packed_rows) else []
 
     def _parsed_pods(self, unit: int) -> list[PodInfo]:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""
@@ -142,30 +150,11 @@ class SchedulerTrials:
 
 
 class ArrayTrials:
-    """The same in the array loop, where only gangs of unequal Pods need trials."""
+    """The same in the array loop, where only gangs of unequal Pods need trials, and only of whether they fit now."""
 
-    def __init__(self, player: Any) -> None:
-        self._player = player
+    def __init__(self, player: ArrayLoop) -> None:
         self.has_pods_below = player.has_pods_below
-
-    def _try_unit(self, unit: int, limit_N: Ints | None, ended_pods: list[int]) -> list[int]:
-        rows: list[int] = self._player.try_unit(self._player.row_P, unit, limit_N, ended_pods)
-        return rows
-
-    def fits(self, unit: int, limit_N: Ints | None) -> bool:
-        """As ``SchedulerTrials.fits``."""
-        return bool(self._try_unit(unit, limit_N, []))
-
-    def earliest(self, unit: int, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
-        """As ``SchedulerTrials.earliest``."""
-        ended_pods: list[int] = []
-        for end_ns, pod in ends:
-            if end_ns > start_ns and (rows := self._try_unit(unit, None, ended_pods)):
-                return start_ns, rows
-            ended_pods.append(pod)
-            start_ns = max(start_ns, end_ns)
-        rows = self._try_unit(unit, None, ended_pods)
-        return start_ns if rows else ENDLESS_NS, rows
+        self.fits = player.unit_fits
 
 
 def _remove_pods(trial: Trial, running: dict[int, PodInfo], pods: Iterable[int]) -> None:

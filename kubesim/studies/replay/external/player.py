@@ -13,7 +13,7 @@ from kubesim.errors import PluginError
 from kubesim.hosting.contract import OperatorError, Program
 from kubesim.kernel.time import MILLISECOND, MINUTE, SECOND, format_duration
 from kubesim.report.units import format_count
-from kubesim.scheduler.state import Ints
+from kubesim.scheduler.loop import Limits
 from kubesim.studies.replay.external.options import ExternalScheduler
 from kubesim.studies.replay.external.pods import ExternalPodStore
 from kubesim.studies.replay.external.program import start_scheduler
@@ -147,7 +147,7 @@ class ExternalPlayer(ClusterPlayer):
             self._seen_change_count = change_count
             self._active_ns = self.now_ns
 
-    def confine(self, pod: int, limit_N: Ints) -> None:
+    def confine(self, pod: int, limits: Limits) -> None:
         """Count, for a warning, that a batch queue wanted to limit a job's nodes. An external scheduler cannot be told of such a limit."""
         self._confined_count += 1
 

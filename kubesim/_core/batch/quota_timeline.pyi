@@ -1,0 +1,4 @@
+from kubesim._core.batch.quota import Quota
+
+class QuotaTimeline:
+    def __init__(self, quota: Quota) -> None: ...
