@@ -40,6 +40,7 @@ CORE_PROPERTIES = (
     "tests/property/test_score_index.py",
     "tests/property/test_own_algorithms.py",
     "tests/property/test_score_function.py",
+    "tests/property/test_queue_guarantees.py",
     "tests/property/studies/test_queue_indexes.py",
     "tests/property/studies/test_tiny_replays.py",
     "tests/property/clusters/test_tiny_clusters.py",

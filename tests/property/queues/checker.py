@@ -1,0 +1,222 @@
+"""Go through the instants of a replay, and check the claims of test_queue_guarantees.py at each.
+
+An instant is *calm* unless a preemption, a fault or a Deployment has a hand in it. Those take time, which the rules of the queue do not
+fix. The claims capacity, quota and work hold at all instants, and the others at the calm ones.
+"""
+
+from collections import Counter, defaultdict
+from typing import NamedTuple
+
+from tests.property.queues.decision import Decision, SearchTooLong
+from tests.property.queues.history import NEVER, SECOND, History, Violation
+from tests.property.queues.orders import order_of
+from tests.property.queues.rooms import minus, plus, ways_to_fit
+
+RECOVERY = 60 * SECOND  # after a repair, until the node takes Pods again
+BACKOFF = 11 * SECOND  # after a preemption, until the scheduler has certainly tried the preemptor again
+
+
+class Rules(NamedTuple):
+    """What a queue does with a unit that cannot start."""
+
+    blocks: bool = False
+    reservations: float = 0  # how many such units get one
+    suspends: bool = False
+
+
+RULES = {
+    "fifo": Rules(blocks=True),
+    "sjf": Rules(blocks=True),
+    "backfill": Rules(reservations=1),
+    "conservative": Rules(reservations=NEVER),
+    "srtf": Rules(suspends=True),
+    "las": Rules(suspends=True),
+    "drf": Rules(),
+    "fairshare": Rules(reservations=1),
+}
+
+
+def check(case, results):
+    """Raise Violation, or return how often each kind of instant was checked."""
+    checker = Checker(case, History(case, results))
+    checker.check_instants()
+    checker.check_work()
+    return checker.counts
+
+
+class Checker:
+    def __init__(self, case, history):
+        self._history = history
+        self._queue = case.options["queue"]
+        self._rules = RULES[self._queue]
+        self._has_deployment = "manifests" in case.options
+        self._outages = _in_nanoseconds(case.faults("crash", "pause"))
+        self._cordons = _in_nanoseconds(case.faults("cordon-node"))
+        self._failures = [(start, end + RECOVERY) for start, end in _in_nanoseconds(case.faults("fail-node"))]
+        self._runs = sorted((run for unit in history.units for run in unit.runs), key=lambda run: run.sequence)
+        self._preemptions = [] if self._rules.suspends else [run.end for run in self._runs if not run.is_final and run.end != NEVER]
+        self._rooms = list(history.sizes)
+        self._running = []
+        self._waiting = set()
+        self._claims = {}  # by job, as in ``Decision``; None once an instant that may have granted some was not calm
+        self.counts = Counter()
+
+    def check_instants(self):
+        arrivals = defaultdict(list)
+        for unit in filter(self._history.is_possible, self._history.units):
+            arrivals[unit.job.arrival].append(unit)
+        run_times = {time for run in self._runs for time in (run.start, run.end)}
+        for now in sorted({*arrivals, *run_times, *(end for _, end in self._outages + self._cordons)} - {NEVER}):
+            self._waiting.update(arrivals[now])
+            for run in [run for run in self._running if run.end == now]:
+                self._end(run)
+            before = list(self._running)
+            starts = [run for run in self._runs if run.start == now]
+            for run in starts:
+                self._start(run)
+            self._check_quotas(now)
+            if self._is_calm(now, starts):
+                self._check_calm_instant(now, before, starts)
+            elif starts and self._history.quotas:
+                self._claims = None
+
+    def _start(self, run):
+        self._waiting.discard(run.unit)
+        if run.end == run.start:  # it was interrupted at once, perhaps for a run that has started before it
+            return self._waiting.add(run.unit)
+        if any(start <= run.start < end for start, end in self._outages):
+            raise Violation("capacity", run.start, f"{run.unit} starts without a scheduler")
+        for row, need in zip(run.rows, run.unit.needs):
+            ways = ways_to_fit(need, self._rooms[row], self._history.has_shares)
+            if not ways:
+                raise Violation("capacity", run.start, f"{run.unit} overdraws the node n{row}")
+            run.uses.append((row, ways[0]))
+            self._rooms[row] = minus(self._rooms[row], ways[0])
+        return self._running.append(run)
+
+    def _end(self, run):
+        self._running.remove(run)
+        for row, use in run.uses:
+            self._rooms[row] = plus(self._rooms[row], use)
+        if not run.is_final:
+            self._waiting.add(run.unit)
+
+    def _is_calm(self, now, starts):
+        if self._has_deployment or any(run.end == now for run in starts):
+            return False
+        if any(start <= now < end for start, end in self._outages + self._cordons):
+            return False
+        if any(time <= now <= time + BACKOFF for time in self._preemptions):
+            return False
+        since = min([now, *(run.start for run in self._running)])  # a run that a failure has held up outlasts its estimate
+        return not any(start <= now and since <= end for start, end in self._failures)
+
+    def _check_quotas(self, now):
+        charged = {run.unit.job for run in self._running}
+        for job in charged:
+            if not self._history.admits(job, charged - {job}, self._history.borrowing):
+                raise Violation("quota", now, f"{job.name} runs beyond the quota of {job.owner}")
+
+    def _check_calm_instant(self, now, before, starts):
+        order = order_of(self._queue, self._history, now)
+        if self._waiting:
+            self.counts["with a waiting job"] += 1
+        if self._rules.suspends:
+            self._check_free_room(now)
+            self._check_first_runs(now, order)
+            return
+        self._check_preemption(now, order)
+        if self._claims is None and self._rules.reservations:
+            return
+        waiting = self._waiting | {run.unit for run in starts}
+        try:
+            claims = Decision(self._history, self._rules, now, order).explain(before, waiting, starts, self._claims or {})
+        except SearchTooLong:
+            self.counts["undecided"] += 1
+            self._claims = None if self._history.quotas else {}
+            return
+        self._claims = {job: claim for job, claim in claims.items() if any(unit.job is job for unit in self._waiting)}
+        self.counts["with an overtaken job"] += bool(self._claims)
+        self.counts["with a claim on a quota that is taken"] += any(not self._is_admitted(job) for job in self._claims)
+        if self._rules.reservations:
+            self._check_promise(now, order)
+
+    def _is_admitted(self, job):
+        return self._history.admits(job, {run.unit.job for run in self._running}, self._history.borrowing)
+
+    def _rooms_without(self, runs):
+        rooms = list(self._rooms)
+        for run in runs:
+            for row, use in run.uses:
+                rooms[row] = plus(rooms[row], use)
+        return rooms
+
+    def _check_free_room(self, now):
+        for unit in self._waiting:
+            if self._is_admitted(unit.job) and self._history.fits(unit, self._rooms):
+                raise Violation("idle", now, f"{unit} fits in what is free, but waits")
+
+    def _check_first_runs(self, now, order):
+        """With suspension, the first of all units waits for no other."""
+        if any(start <= now for start, _ in self._failures):  # the results do not show how long a job has worked on a dead node
+            return
+        units = order([*self._waiting, *(run.unit for run in self._running)], ())
+        if units and units[0] in self._waiting and self._history.admits(units[0].job, (), may_borrow=False):
+            raise Violation("order", now, f"{units[0]} is the first in the order, but waits")
+
+    def _check_preemption(self, now, order):
+        """The first unit does not wait for units of lower priority. The scheduler preempts, so it must fit whatever that chooses."""
+        first = next(iter(order(self._waiting, ())), None)
+        if first is None or self._history.quotas:
+            return
+        lower_runs = [run for run in self._running if run.unit.job.priority < first.job.priority]
+        if lower_runs and self._history.fits_anyhow(first, self._rooms_without(lower_runs)):
+            raise Violation("order", now, f"{first} waits for jobs of lower priority")
+
+    def _check_promise(self, now, order):
+        """The first unit starts once the estimates of the running units allow it, unless the order changes or a fault comes between."""
+        first = next(iter(order(self._waiting, ())), None)
+        if first is None or self._queue == "fairshare" or self._history.borrowing:
+            return
+        if not (self._is_admitted(first.job) or first.job in self._claims):
+            return
+        promise = self._first_start(first)
+        is_outranked = any(unit.job.priority > first.job.priority and unit.job.arrival <= promise for unit in self._history.units)
+        faults = self._outages + self._cordons + self._failures
+        if is_outranked or self._preemptions or any(start <= promise and now < end for start, end in faults):
+            return
+        self.counts["with a promise"] += promise != NEVER
+        if first.next_start(now) > promise:
+            raise Violation("late", now, f"{first} is first and fits at {promise / SECOND:g} s, but starts later")
+
+    def _first_start(self, unit):
+        """Return when a unit has nodes and quota, if only the running units go on, each until its estimate."""
+        ends = {run: run.start + run.unit.job.estimate for run in self._running}
+        for time in sorted(set(ends.values()) - {NEVER}):
+            ended = [run for run, end in ends.items() if end <= time]
+            charged = {run.unit.job for run in ends if run not in ended}
+            if self._history.fits(unit, self._rooms_without(ended)) and self._history.admits(unit.job, charged, may_borrow=False):
+                return time
+        return NEVER
+
+    def check_work(self):
+        history = self._history
+        has_endless_jobs = any(unit.job.estimate == NEVER for unit in history.units)
+        for unit in history.units:
+            job = unit.job
+            length = min(job.duration, job.limit)
+            if not (unit.runs and unit.runs[-1].is_final):
+                can_preempt = not self._has_deployment or history.fits_anyhow(unit, history.sizes)
+                if history.is_possible(unit) and can_preempt and not has_endless_jobs:
+                    raise Violation("work", job.arrival, f"{unit} fits on empty nodes, but never ends")
+                continue
+            # A preempted unit begins anew, and a suspended one goes on.
+            counted_runs = unit.runs if self._rules.suspends else unit.runs[-1:]
+            if not (self._failures or self._has_deployment) and sum(run.end - run.start for run in counted_runs) != length:
+                raise Violation("work", job.arrival, f"{unit} does not run for {length / SECOND:g} s")
+            if job.row["ended"] is not None and job.row["state"] != ("Completed" if length == job.duration else "TimedOut"):
+                raise Violation("work", job.arrival, f"{job.name} is {job.row['state']}")
+
+
+def _in_nanoseconds(intervals):
+    return [(start * SECOND, end * SECOND) for start, end in intervals]

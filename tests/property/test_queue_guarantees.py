@@ -1,0 +1,139 @@
+"""A batch queue keeps the textbook guarantees. Both loops of a replay share their queues, so comparing the two cannot show that.
+
+The checks read only when each Pod had which node. A *unit* is a gang, or one Pod of any other job. In any drawn case, these claims hold:
+
+- capacity: No node or GPU is overdrawn, selectors hold, a gang starts at one instant, and nothing starts while the scheduler is down.
+- quota: No owner runs more than its quota, or with borrowing than all quotas together.
+- work: A job that fits on empty nodes ends, after exactly its duration or its time limit.
+- order: Units start in the queue's order, and in a blocking queue none overtakes another. The first does not wait for units of lower
+  priority, nor for any other if the queue suspends jobs.
+- idle: No unit waits that fits in any way, that its quota admits, and that would delay no reservation.
+- delays: A start leaves the nodes and the quota of the first waiting unit (EASY), or of all earlier ones (conservative).
+- late: With backfilling, the first waiting unit starts no later than the running units' estimates allowed whenever it was first.
+
+queues/cases.py draws a case, and queues/checker.py checks it. A failure shows the case with the fewest jobs that still fails.
+"""
+
+from collections import Counter
+
+import pytest
+
+import kubesim
+from tests.property.queues.cases import CHANCES, draw_case
+from tests.property.queues.checker import check
+from tests.property.queues.history import Violation
+from tests.property.seeded import Counterexample, for_seeds
+
+pytestmark = pytest.mark.filterwarnings("ignore:.*no duration")
+CLUSTER_FEATURES = ("outage", "deployment")  # these need a cluster, and so take ten times as long
+# A *theme* has the features and the queue that a rare case needs together.
+THEMES = {
+    "unequal-reserved": (["unequal"], "conservative"),
+    "unequal-suspended": (["unequal", "indexed"], "srtf"),
+    "unequal-preempting": (["unequal", "priorities"], None),
+    "reserved-quota": (["quotas"], "backfill"),
+    "reserved-quotas": (["quotas"], "conservative"),
+    "kept-out": (["endless"], "backfill"),
+    "left-room": (["selectors"], "srtf"),
+}
+
+
+def violation_in(case):
+    try:
+        check(case, case.replay())
+    except Violation as violation:
+        return violation
+    return None
+
+
+def check_case(case):
+    """Raise Counterexample if a case breaks a claim, without the jobs that this does not need."""
+    if (violation := violation_in(case)) is None:
+        return
+    for job in reversed(case.jobs):
+        smaller = case._replace(jobs=[each for each in case.jobs if each is not job])
+        if smaller.jobs and (found := violation_in(smaller)) and found.claim == violation.claim:
+            case = smaller
+            violation = found
+    raise Counterexample(violation, **case._asdict())
+
+
+@for_seeds(100)
+def test_a_queue_keeps_its_guarantees(seed):
+    check_case(draw_case(seed, never=CLUSTER_FEATURES))
+
+
+@pytest.mark.parametrize("feature", CLUSTER_FEATURES)
+@for_seeds(12)
+def test_a_queue_keeps_its_guarantees_in_a_cluster(feature, seed):
+    check_case(draw_case(seed, always=[feature]))
+
+
+@pytest.mark.parametrize("theme", THEMES)
+@for_seeds(20)
+def test_a_queue_keeps_its_guarantees_in_rare_cases(theme, seed):
+    features, queue = THEMES[theme]
+    check_case(draw_case(seed, always=features, never=CLUSTER_FEATURES, queue=queue))
+
+
+def test_the_cases_reach_each_check():
+    counts = Counter()
+    for seed in range(25):
+        case = draw_case(seed, always=["quotas"], never=CHANCES, queue="conservative")
+        counts += check(case, case.replay())
+    assert counts.keys() == {"with a waiting job", "with an overtaken job", "with a claim on a quota that is taken", "with a promise"}
+
+
+# ---- planted faults: the replay of a slightly different case must not pass for that of the right one -----------------------------------
+
+
+def with_options(**options):
+    return lambda case: case._replace(options=case.options | options)
+
+
+def with_jobs(change):
+    return lambda case: case._replace(jobs=[job | change(job) for job in case.jobs])
+
+
+def exact_limit(job):
+    return {"time_limit": min(job.get("time_limit", job["duration"]), job["duration"])}
+
+
+def with_larger_nodes(case):
+    return case._replace(nodes=[node | {"cpu": node["cpu"] + 1} for node in case.nodes])
+
+
+def with_larger_quotas(case):
+    quotas = {owner: {name: amount + 1 for name, amount in quota.items()} for owner, quota in case.options["quotas"].items()}
+    return with_options(quotas=quotas)(case)
+
+
+PLANTS = {
+    "no reservation": ("backfill", [], with_options(queue=kubesim.BatchQueue(blocking=False)), "delays"),
+    "EASY for conservative": ("conservative", [], with_options(queue="backfill"), "delays"),
+    "conservative for EASY": ("backfill", [], with_options(queue="conservative"), "idle"),
+    "no backfilling": ("backfill", [], with_options(queue="fifo"), "idle"),
+    "true durations": ("backfill", ["limits"], with_jobs(exact_limit), "delays"),
+    "backfilling for fifo": ("fifo", [], with_options(queue="backfill"), "order"),
+    "las for srtf": ("srtf", [], with_options(queue="las"), "order"),
+    "no priorities": ("fifo", ["priorities"], with_jobs(lambda job: {"priority": 0}), "order"),
+    "one core too many": ("backfill", [], with_larger_nodes, "capacity"),
+    "a quota too large": ("fifo", ["quotas"], with_larger_quotas, "quota"),
+    "one second too long": ("fifo", [], with_jobs(lambda job: {"duration": job["duration"] + 1}), "work"),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PLANTS)
+def test_a_planted_fault_breaks_its_claim(name):
+    queue, features, plant, claim = PLANTS[name]
+
+    def is_noticed(seed):
+        case = draw_case(seed, always=features, never=CHANCES, queue=queue)
+        try:
+            check(case, plant(case).replay())
+        except Violation as violation:
+            return violation.claim == claim
+        return False
+
+    assert any(map(is_noticed, range(300)))
