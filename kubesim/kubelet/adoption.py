@@ -96,7 +96,6 @@ class AdoptingAgent(NodeAgent):
             is_endless = is_frozen and parsed.restart_policy != "Always"
             behaviour = self.resolve_behaviour(with_annotations(pod, RUN_FOREVER_ANNOTATION) if is_endless else pod)
             worker = PodWorker(self, pod, parsed, behaviour)
-            worker.is_endless = is_endless
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
         worker.allocated = allocated

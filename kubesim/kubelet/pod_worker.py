@@ -101,8 +101,8 @@ class PodWorker(StatusWriter):
         parsed = container.parsed
         new = self.behaviour.of(parsed.name)
         usage.track_usage(self, container)
-        if _exit_has_changed(old, new, self.is_endless):
-            keeps_running = parsed.restart == "Always"
+        keeps_running = parsed.restart == "Always"
+        if _exit_has_changed(old, new, keeps_running):
             running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, keeps_running)
         if old.ready_after_ns != new.ready_after_ns:
             running.reschedule_ready(self, container)
@@ -165,12 +165,16 @@ class PodWorker(StatusWriter):
         self.node.forget(self)
 
 
-def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour, is_endless: bool) -> bool:
-    """Whether a running container's exit must be rescheduled. An endless Pod has no default run time to fall back on."""
+def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour, keeps_running: bool) -> bool:
+    """Whether a running container's exit must be rescheduled.
+
+    If its run time is unset, a container that is meant to finish keeps its exit. The default of a few seconds would end it at once, as in
+    the moment between deleting one Behavior and applying the next.
+    """
     if old.crashes != new.crashes:
         return True
-    if is_endless and new.run_for_ns is None:
-        return False
+    if new.run_for_ns is None:
+        return keeps_running and old.run_for_ns is not None
     return (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
 
 

@@ -60,10 +60,13 @@ def test_a_replaced_ready_after_does_not_keep_the_cluster_busy():
     assert cluster.run_until_converged().virtual_seconds < 60
 
 
-def test_a_pod_finishes_once_it_need_not_run_for_ever():
-    cluster = started(with_settings(builders.pod("work", restartPolicy="Never"), run_for="never"))
+@pytest.mark.parametrize(("policy", "phase"), [("Always", "Running"), ("Never", "Succeeded")])
+def test_without_its_run_for_only_a_container_that_is_meant_to_finish_exits_as_planned(policy, phase):
+    cluster = started(with_settings(builders.pod("work", restartPolicy=policy), run_for="1m"))
     patch_metadata(cluster, "work", annotations=None)
-    assert cluster.run_for("20s").get("Pod", "work")["status"]["phase"] == "Succeeded"
+    assert cluster.run_for("30s").get("Pod", "work")["status"]["phase"] == "Running"
+    assert cluster.run_for("1m").get("Pod", "work")["status"]["phase"] == phase
+    assert restarts(cluster, "work") == 0
 
 
 def test_a_crash_loop_hits_the_pods_that_had_its_labels_until_it_ends():

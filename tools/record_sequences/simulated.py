@@ -58,7 +58,6 @@ class SimulatedClient:
         self._cluster = cluster
         self._random = random
         self._new_nodes: list[Object] = []  # added by the next ``settle``
-        self._exit_count = 0
 
     def objects(self) -> list[Object]:
         return [obj for kind in COMPARED_KINDS for obj in self._cluster.list(kind, self.namespace)]
@@ -92,10 +91,8 @@ class SimulatedClient:
     def end_container(self, pod: Object, exit_code: str) -> None:
         self.patch(pod, {"metadata": {"labels": {"exit": exit_code}}})
         self._cluster.run_for("10ms")
-        # A running Pod follows a Behavior only when that changes, so each exit gets another duration.
-        self._exit_count += 1
         selector = {"matchLabels": {"exit": exit_code}}
-        self._set_behavior(f"exit-{exit_code}", selector=selector, runFor=f"{self._exit_count}ms", exitCode=exit_code)
+        self._set_behavior(f"exit-{exit_code}", selector=selector, runFor="1ms", exitCode=exit_code)
 
     def _set_behavior(self, name: str, **spec: Any) -> None:
         self._cluster.apply(make("Behavior", name, spec=spec))

@@ -70,7 +70,6 @@ class PodContext:
         state: The Pod's state machine, which also has its status. ``state.dirty`` is true while the status has unreported changes.
         sync_id: Identifies the current attempt to start containers. Incrementing it cancels the pending steps of that attempt.
         is_static: Whether this is a static Pod, which the kubelet runs without an API object and represents by a mirror Pod.
-        is_endless: Whether this is a Pod of a dump that would finish, but whose remaining run time is unknown.
         allocated: The parsed spec whose requests the node has allocated; None before admission and after termination.
 
         empty_dirs: The simulated files in the Pod's emptyDir volumes; None until one is used.
@@ -84,7 +83,6 @@ class PodContext:
         "empty_dirs",
         "file_closers",
         "is_delete_pending",
-        "is_endless",
         "is_static",
         "is_status_in_flight",
         "is_status_queued",
@@ -115,7 +113,7 @@ class PodContext:
         self.state = PodState(pod, parsed, node.kubelets.resizes_pod_resources)
         self.sync_id = 0
         self.oom_timer = self.resize_timer = 0  # the kernel's handles of the next OOM kill, and of the next try to apply a resize
-        self.is_status_queued = self.is_status_in_flight = self.is_static = self.is_endless = False
+        self.is_status_queued = self.is_status_in_flight = self.is_static = False
         self.status_error = ""  # why the last status update has failed
         self.is_delete_pending = False  # whether to delete the API object once the final status is written
         self.allocated: ParsedPodSpec | None = None
