@@ -157,6 +157,8 @@ class NodeAgent:
         self.resources.allocate(parsed)
         worker.allocated = parsed
         worker.start()
+        if self.resizes:  # their messages name what is in use
+            resizing.retry_deferred_resizes(self)
 
     def _has_terminating_pods(self) -> bool:
         return any(each.state.terminating and not each.state.done for each in self.workers.values())

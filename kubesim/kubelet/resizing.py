@@ -1,7 +1,7 @@
 """In-place resize of a running Pod. Its resources pass through three stages:
 
 - *Requested*: those of ``worker.pod``. While they do not fit, the Pod has the condition PodResizePending and is in ``node.resizes``. The
-  node retries whenever another Pod ends or shrinks.
+  node retries whenever another Pod comes, ends or is resized. That keeps the condition's message current, as upstream's timer does.
 - *Allocated*: those of ``worker.allocated``, which the node has set aside. ``worker.state.parsed`` is the Pod's spec with these resources.
 - *Applied*: ``worker.state.parsed.applied``, which the status reports, and which throttling and OOM kills follow. They catch up with the
   allocated ones after one PLEG relist, or when a container starts. Until then the Pod has the condition PodResizeInProgress.
@@ -96,8 +96,7 @@ def _allocate(worker: PodContext, current: ParsedPodSpec, requested: ParsedPodSp
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(requested, generation)}")
     _apply_after(worker, RELIST_NS)
-    if requested.cpu < current.cpu or requested.memory < current.memory:
-        retry_deferred_resizes(node)
+    retry_deferred_resizes(node)
 
 
 def _defer(worker: PodContext, requested: ParsedPodSpec, reason: str, message: str) -> None:
@@ -123,7 +122,7 @@ def _cancel_deferred(worker: PodContext) -> None:
 def retry_deferred_resizes(node: PodHost) -> None:
     """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
     for worker in sorted(node.resizes.values(), key=_retry_order):
-        # A resize that grows one resource and shrinks another retries the others itself, which may have taken this one out.
+        # A resize that is allocated retries the others itself, which may have taken this one out.
         if worker.uid in node.resizes and not worker.state.terminating:
             _sync(worker)
 

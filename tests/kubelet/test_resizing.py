@@ -127,6 +127,20 @@ def test_a_deferred_resize_is_reported_once_for_each_generation_and_keeps_its_ti
     assert resizes(world, "web") == {}
 
 
+def test_a_deferred_resize_names_what_is_in_use_after_other_pods_have_come_or_grown() -> None:
+    def message() -> str:
+        world.run(10)
+        return next(each["message"] for each in world.status()["conditions"] if each["type"] == "PodResizePending")
+
+    world = world_of(web={"resources": amounts("1")}, other={"resources": amounts("1")})
+    resize(world, "web", "4")
+    assert "used: 1000" in message()
+    world.place(pod("new", containers=[container(resources=amounts("500m"))]))
+    assert "used: 1500" in message()
+    resize(world, "other", "2")
+    assert "used: 2500" in message()
+
+
 def test_a_resize_is_in_progress_until_its_container_has_stopped() -> None:
     world = World(images=IMAGES)
     world.place(pod(annotations={"kubesim.dev/stop-delay": "10s"}, containers=[container(resources=amounts("1"), resizePolicy=CPU)]))
