@@ -62,10 +62,10 @@ cdef class LongCall:
             postponement.catch_up()
         if self.kernel is not None and not self.kernel.is_running and _thread.get_ident() == threading.main_thread().ident:
             interrupts.open(self)
-        postponement.begin(self.kind is IMPORT)
+        postponement.begin(self)
 
     def __exit__(self, kind, error, traceback):
-        postponement.end(self.kind is IMPORT)
+        postponement.end(self)
         if self.replaced is not None:
             interrupts.close(self)
 
@@ -80,41 +80,63 @@ def raise_held():
 
 
 cdef class Postponement:
-    """The first call to begin raises the collector's thresholds, and the last call to end restores them."""
+    """A call raises the collector's thresholds unless another has, and restores them at its end.
 
-    cdef Py_ssize_t call_count
-    cdef tuple saved, raised       # the thresholds; ``saved`` is None unless they are raised
+    A program may abandon a thread whose call never ends, as after a timeout. So outside the main thread, the postponement also ends as
+    soon as another thread allocates enough to start a collection.
+    """
+
+    cdef LongCall owner            # the call that has raised the thresholds; None unless they are raised
+    cdef object side_thread        # the owner's thread, or None for the main thread
+    cdef bint has_callback         # whether ``on_collection`` is in ``gc.callbacks``
+    cdef tuple saved, raised       # the thresholds
     cdef bint has_begun_huge_arenas
-    cdef Py_ssize_t young_count    # the collector's count of young collections when the first call began
+    cdef Py_ssize_t young_count    # the collector's count of young collections when the owner began
     cdef Py_ssize_t skipped_count  # young collections during calls since the last ``catch_up``
     cdef Py_ssize_t deferred_count  # earlier ones, for which ``catch_up`` has not collected yet
     cdef Py_ssize_t older_count    # the collector's count of collections of generation 1 when ``catch_up`` last collected
     cdef int deferrals_left
     cdef bint had_survivors        # in the last collection of ``catch_up``
 
-    cdef int begin(self, bint is_import) except -1:
-        self.call_count += 1
-        if self.call_count == 1 and gc.isenabled() and (saved := gc.get_threshold()) in DEFAULT_THRESHOLDS:
-            young, older, oldest = saved
-            self.raised = (POSTPONED_OBJECTS_MAX, older, oldest) if is_import else (young, POSTPONED_OBJECTS_MAX // young, oldest)
-            self.saved, self.young_count = saved, gc.get_count()[1]
-            gc.set_threshold(*self.raised)
-            self.has_begun_huge_arenas = begin_huge_arenas()
+    cdef int begin(self, LongCall call) except -1:
+        if self.owner is not None or not gc.isenabled() or (saved := gc.get_threshold()) not in DEFAULT_THRESHOLDS:
+            return 0
+        cdef bint is_main = _thread.get_ident() == threading.main_thread().ident  # first, since a handler may raise in this Python code
+        if self.owner is not None:  # another thread has come in between
+            return 0
+        young, older, oldest = saved
+        self.raised = (POSTPONED_OBJECTS_MAX, older, oldest) if call.kind is IMPORT else (young, POSTPONED_OBJECTS_MAX // young, oldest)
+        self.owner = call
+        self.saved = saved
+        self.young_count = gc.get_count()[1]
+        self.side_thread = None if is_main else _thread.get_ident()
+        gc.set_threshold(*self.raised)
+        self.has_begun_huge_arenas = begin_huge_arenas()
+        if not is_main and not self.has_callback:
+            gc.callbacks.append(on_collection)
+            self.has_callback = True
         return 0
 
-    cdef int end(self, bint is_import) except -1:
-        if self.call_count == 1 and self.saved is not None:
-            # The collector resets its count of young collections at the raised threshold, hence the modulo.
-            self.skipped_count += (gc.get_count()[1] - self.young_count) % self.raised[1]
-            if gc.get_threshold() == self.raised:  # unless the application has changed them
-                if is_import and gc.isenabled() and not gc.get_freeze_count():  # move all to the oldest generation without scanning it
-                    gc.freeze()
-                    gc.unfreeze()
-                gc.set_threshold(*self.saved)
-            if self.has_begun_huge_arenas:
-                end_huge_arenas()
-            self.saved = None
-        self.call_count -= 1
+    cdef int end(self, LongCall call) except -1:
+        if self.owner is call:
+            self.restore(promotes_all=call.kind is IMPORT)
+        if self.has_callback and self.owner is None:
+            self.has_callback = False
+            if on_collection in gc.callbacks:  # the application may have cleared the list
+                gc.callbacks.remove(on_collection)
+        return 0
+
+    cdef int restore(self, bint promotes_all) except -1:
+        self.owner = None
+        # The collector resets its count of young collections at the raised threshold, hence the modulo.
+        self.skipped_count += (gc.get_count()[1] - self.young_count) % self.raised[1]
+        if gc.get_threshold() == self.raised:  # unless the application has changed them
+            if promotes_all and gc.isenabled() and not gc.get_freeze_count():  # move all to the oldest generation without scanning it
+                gc.freeze()
+                gc.unfreeze()
+            gc.set_threshold(*self.saved)
+        if self.has_begun_huge_arenas:
+            end_huge_arenas()
         return 0
 
     cdef int catch_up(self) except -1:
@@ -144,6 +166,12 @@ cdef class Postponement:
             gc.collect(1)
         self.older_count = gc.get_count()[2]
         return 0
+
+
+def on_collection(phase, info):
+    """The collector calls this in the thread that has started a collection."""
+    if postponement.owner is not None and postponement.side_thread not in (None, _thread.get_ident()):
+        postponement.restore(promotes_all=False)
 
 
 cdef class Handler:

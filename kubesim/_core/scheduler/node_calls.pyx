@@ -14,6 +14,7 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.placement cimport Rows
 
 from kubesim._core.scheduler.pod_views import View
+from kubesim.interruptions import raise_if_interruption
 
 cdef extern from "Python.h":
     Py_ssize_t Py_REFCNT(PyObject *)
@@ -180,7 +181,8 @@ cdef class NodeCalls:
     cdef inline object call(self, method, pod, node, bint is_score):
         try:
             return call_once(method, pod, node)
-        except Exception:
+        except Exception as error:
+            raise_if_interruption(error)
             if not isinstance(pod, View):
                 raise
         return self.retry_with_plainer_pod(method, pod, node, is_score)

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 from kubesim.api.plain import copy
+from kubesim.interruptions import raise_if_interruption
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.framework import contract
 from kubesim.scheduler.framework.contract import UNRESOLVABLE, UNSCHEDULABLE, ClusterEvent, CycleError, Rejection
@@ -168,6 +169,7 @@ class ExtenderClient:
             except MALFORMED as error:
                 raise OSError(f'Post "{url}": the response does not have the type of that verb: {response!r:.100}') from error
         except OSError as error:
+            raise_if_interruption(error)
             raise self._failure(verb, error) from error
 
     def _failure(self, verb: str, error: OSError) -> ExtenderError:

@@ -7,8 +7,6 @@ handle one node at a time. A *raw* score is one that has not been normalized yet
 The suffix of an array's name gives its length: K is the requested rows, and F the feasible rows (those that passed all filters).
 """
 
-import math
-import warnings
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from numbers import Real
@@ -25,8 +23,9 @@ from kubesim.errors import PluginError
 from kubesim.scheduler.framework.cache_audit import CacheAudit
 from kubesim.scheduler.framework.change_audit import ChangeAudit
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Scope, Skip, Wait
+from kubesim.scheduler.framework.cut_scores import ADVICE, CutScoreWatch
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
-from kubesim.scheduler.state import Ints, RowsOrAll
+from kubesim.scheduler.state import Floats, Ints, RowsOrAll
 
 # Method name -> (the types that it may return, their description for the error message).
 RETURN_TYPES: dict[str, tuple[tuple[type, ...], str]] = {
@@ -59,7 +58,10 @@ POD_METHODS = ("pre_enqueue", "sort_key", "pre_filter", "post_filter", "pre_scor
 SETTING_TYPES = {"filter_scope": Scope, "score_scope": Scope, "normalization": Normalization}
 # kubesim's name for the method, followed by the names that code ported from Go may use.
 NORMALIZE_METHOD_NAMES = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")
-NOT_FINITE = -(2**62)  # replaces a NaN or infinite score; float64, in which scores are cached, represents it exactly
+SCORE_LIMIT = 2.0**63  # the first number that int64 lacks
+# These two replace the scores that int64 lacks. Both are out of range, and exact in float64, in which scores are cached.
+NOT_FINITE = -(2**62)
+TOO_LARGE = NOT_FINITE - 1024
 
 
 class PluginChecks:
@@ -68,7 +70,6 @@ class PluginChecks:
     Attributes:
         saw_out_of_range: Some raw score was out of range. That is allowed on an infeasible row, so ``check_range`` must inspect the
             feasible rows.
-        warning: The warning that the scores seem to be fractions, or "".
         victims_warning: The warning that its PostFilter did not decide a preemption, or "".
         audit: Checks the plugin's cached results.
         filtered_count, scored_count: The rows for which the author's ``filter``, and any ``score``, have returned.
@@ -80,12 +81,11 @@ class PluginChecks:
         _check_settings(plugin)
         self._plugin = plugin
         self.saw_out_of_range = False
-        self.warning = ""
         self.victims_warning = ""
         self.filtered_count = self.scored_count = 0
         self._saw_not_finite = False
-        self._lowest, self._highest = math.inf, -math.inf  # of the float scores so far
-        self._may_be_fractions = True  # all those scores lie between two neighbouring integers
+        self._saw_too_large = False
+        self._cut_scores = CutScoreWatch(plugin.name, is_normalized=plugin.normalization is not Normalization.NONE)
         self._raw_score_max = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
         overrides = vars(plugin)  # an instance attribute takes precedence over the class's method
         for name, (types, expected) in RETURN_TYPES.items():
@@ -105,7 +105,7 @@ class PluginChecks:
 
     def all_warnings(self) -> list[str]:
         """Return the warnings about what the plugin has done so far."""
-        return list(filter(None, (self.warning, self.victims_warning, self.audit.warning, self._change_audit.warning)))
+        return list(filter(None, (self._cut_scores.warning, self.victims_warning, self.audit.warning, self._change_audit.warning)))
 
     def _audit_changes(self) -> None:
         plugin = self._plugin
@@ -164,7 +164,7 @@ class PluginChecks:
             self.scored_count += count
             if are_scores(scores_K, count, self._raw_score_max):
                 return scores_K
-            whole_K = None if self._may_be_fractions else cut_floats(scores_K, count)
+            whole_K = None if self._cut_scores.is_watching else cut_floats(scores_K, count)
             scores_K = self._as_integers(scores_K, rows) if whole_K is None else whole_K
             self.saw_out_of_range = self.saw_out_of_range or not are_scores(scores_K, count, self._raw_score_max)
             return scores_K
@@ -173,27 +173,22 @@ class PluginChecks:
 
     def _as_integers(self, result: Any, rows: RowsOrAll) -> Any:
         scores_K = self._as_row_array("score", result, rows, "iubf", "numbers")
-        return self._truncated(scores_K) if scores_K.dtype.kind == "f" else np.asarray(scores_K, np.int64)
+        may_overflow = scores_K.dtype.kind == "u" and (scores_K >= SCORE_LIMIT).any()
+        if scores_K.dtype.kind == "f" or may_overflow:
+            return self._truncated(scores_K.astype(np.float64))
+        return np.asarray(scores_K, np.int64)
 
-    def _truncated(self, scores_K: Any) -> Any:
-        """Truncate scores to integers, as upstream's int64 does. NaN and infinity become ``NOT_FINITE``, which is out of range."""
+    def _truncated(self, scores_K: Floats) -> Ints:
+        """Truncate scores to integers, as upstream's int64 does. Those that int64 lacks become ``NOT_FINITE`` or ``TOO_LARGE``."""
         is_finite_K = np.isfinite(scores_K)
-        self._saw_not_finite = self._saw_not_finite or not is_finite_K.all()
-        if self._may_be_fractions and is_finite_K.any():
-            self._warn_if_fractional(scores_K[is_finite_K])
-        return np.where(is_finite_K, scores_K.astype(np.float64), NOT_FINITE).astype(np.int64)
-
-    def _warn_if_fractional(self, scores_K: Any) -> None:
-        """Warn if all scores so far lie between two neighbouring integers, since truncation erases their differences."""
-        self._lowest, self._highest = min(self._lowest, scores_K.min()), max(self._highest, scores_K.max())
-        floor = math.floor(self._lowest)
-        if self._highest > floor + 1:
-            self._may_be_fractions, self.warning = False, ""
-        elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
-            # Fractions between 0 and 1 are always suspect. In any other interval, they are suspect only if the scores differ.
-            finding = f"the plugin {self._plugin.name} scores between {floor} and {floor + 1}"
-            self.warning = f"{finding}, but scores are cut to whole numbers; scale them to 100"
-            warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
+        is_too_large_K = is_finite_K & (scores_K >= SCORE_LIMIT)
+        is_valid_K = is_finite_K & ~is_too_large_K
+        self._saw_not_finite |= not is_finite_K.all()
+        self._saw_too_large |= bool(is_too_large_K.any())
+        if self._cut_scores.is_watching and is_valid_K.any():
+            self._cut_scores.add(scores_K[is_valid_K])
+        stand_ins_K = np.where(is_too_large_K, TOO_LARGE, NOT_FINITE)
+        return np.where(is_valid_K, np.maximum(scores_K, -SCORE_LIMIT), stand_ins_K).astype(np.int64)
 
     def range_step(self, raw_N: Any) -> CheckRange:
         """Return a step that does ``check_range`` for scores without a custom normalization."""
@@ -206,6 +201,8 @@ class PluginChecks:
         """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""
         if self._saw_not_finite and (raw_F == NOT_FINITE).any():
             raise self._error("score", "NaN or infinity for a feasible node", "a finite number")
+        if self._saw_too_large and (raw_F == TOO_LARGE).any():
+            raise self._error("score", "2**63 or more for a feasible node", f"a smaller number, {ADVICE}")
         is_custom = self._plugin.normalization is Normalization.CUSTOM
         if is_custom and are_scores(scores_F, len(raw_F), SCORE_MAX):
             return
@@ -220,6 +217,7 @@ class PluginChecks:
             expected = "0 to 100" if is_custom else "0 to 100, or a `normalization` that scales larger scores"
             if wrong[0] < 0 and not is_custom:
                 expected = "0 or more, or `normalization = Normalization.CUSTOM` and a `normalize` method"
+                expected += "; the option `score` takes any floats"
             raise self._error("normalize" if is_custom else "score", f"{wrong[0]} for a feasible node", expected)
 
 

@@ -6,6 +6,7 @@ from functools import lru_cache
 from numbers import Real
 
 from kubesim.errors import PluginError
+from kubesim.interruptions import raise_if_interruption
 from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND
 from kubesim.studies.replay.batch.jobs import Job, JobColumns
@@ -33,6 +34,7 @@ def cost_function(cost: str | CostFunction, columns: JobColumns) -> Callable[[in
         try:
             seconds = cost(columns.job(job), pod_count)
         except Exception as error:
+            raise_if_interruption(error)
             raise PluginError(f"restart_cost fails for job {name}: {error!r}") from error
         if isinstance(seconds, timedelta):
             seconds = seconds.total_seconds()

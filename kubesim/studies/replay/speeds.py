@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from kubesim._core.replay.speeds import Speeds
 from kubesim.errors import PluginError
+from kubesim.interruptions import raise_if_interruption
 from kubesim.studies.replay.batch.jobs import Job, JobColumns
 
 if TYPE_CHECKING:
@@ -53,6 +54,7 @@ def attach_speeds(player: "Player", speed: Speed) -> Speeds:
         try:
             rate = speed(job, placement)
         except Exception as error:
+            raise_if_interruption(error)
             raise PluginError(f"speed fails for job {job.name} on {nodes[0]}: {error!r}") from error
         if isinstance(rate, bool) or not isinstance(rate, (float, Real)) or not 0 <= float(rate) < inf:
             raise PluginError(f"speed returned {rate!r} for job {job.name} on {nodes[0]}; expected a finite number of at least 0")
