@@ -18,6 +18,7 @@ import numpy as np
 import pytest
 
 import kubesim
+from kubesim._core.scheduler import score_inputs
 from kubesim.scheduler import GpuDevices
 from kubesim.scheduler.framework import score_function
 from kubesim.scheduler.placement.placer import Placer
@@ -204,6 +205,7 @@ def check_engine(seed):
     rng = random.Random(seed)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Placer, "is_portable", rng.random() < 0.5)
+        patch.setattr(score_inputs, "USES_C_INTERFACE", rng.random() < 0.7)
         both = EngineAndModel(rng)
         for step in rng.choices(list(STEP_WEIGHTS), list(STEP_WEIGHTS.values()), k=60):
             getattr(both, step)()

@@ -1,1 +1,1 @@
-"""Huge pages for Python's heap."""
+"""Huge pages for Python's heap, and a fast way to create small numpy arrays."""

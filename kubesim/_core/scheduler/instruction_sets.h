@@ -17,6 +17,7 @@
  *   WHERE(m, a)      a in the lanes where m is set, and 0 in the others; m is a `mask`, the result of a comparison (kernels_body.h)
  *   SPLAT(x)         a vector with x in every lane
  *   SELECT(m, a, b)  a in the lanes where m is set, and b in the others
+ *   COMPRESS(a, l)   the lanes of a whose bits are set in l, moved to the front
  *   LOWER, HIGHER    the minimum and maximum of each lane. Where a is NaN they give b, which is never NaN
  *   TO_DOUBLES(i)    converts LANES int32s to doubles
  *   INT_MAGNITUDE(a) the absolute value of each lane
@@ -27,6 +28,7 @@
  * The portable build has two lanes, in the vector extension of GCC and clang: SSE2 on x86-64, or scalar code. */
 #define NEAREST(a) (((a) + 0x1.8p52) - 0x1.8p52) /* rounds to an integer, since the sum has no bits for a fraction; needs |a| < 2^51 */
 #define INT_SELECT(m, a, b) (((m) & (ivec)(a)) | (~(m) & (ivec)(b)))
+#define COMPRESS_TWO(a, l) ((vec){(a)[!((l) & 1)], (a)[1]})
 #define LOOK_UP_FOUR(t, i) ((ivec){(t)[(i)[0]], (t)[(i)[1]], (t)[(i)[2]], (t)[(i)[3]]})
 #define SIGNS_OF_LANES(m, count) ({ \
     const __typeof__(m) lanes = (m); \
@@ -41,6 +43,7 @@
 #define TARGET
 #define SPLAT(x) ((vec){(x), (x)})
 #define SELECT(m, a, b) ((vec)(((mask)(m) & (mask)(a)) | (~(mask)(m) & (mask)(b))))
+#define COMPRESS(a, l) COMPRESS_TWO(a, l)
 #define LOWER(a, b) SELECT((a) < (b), a, b)
 #define HIGHER(a, b) SELECT((a) > (b), a, b)
 #define FLOOR(a) (NEAREST(a) - WHERE(NEAREST(a) > (a), SPLAT(1.0)))
@@ -65,12 +68,23 @@ static inline __attribute__((target("avx2"))) int32_t highest_lane_avx2(__m256i 
     return _mm_cvtsi128_si32(_mm_max_epi32(high, _mm_srli_si128(high, 4)));
 }
 
+/* For each set of four lanes, where the items of the compressed vector come from. AVX2 moves a double as its two halves. */
+#define HALVES(lane) 2 * (lane), 2 * (lane) + 1
+#define ORDER(a, b, c, d) {HALVES(a), HALVES(b), HALVES(c), HALVES(d)}
+static const int32_t compress_orders_avx2[16][8] = {
+    ORDER(0, 0, 0, 0), ORDER(0, 0, 0, 0), ORDER(1, 0, 0, 0), ORDER(0, 1, 0, 0),
+    ORDER(2, 0, 0, 0), ORDER(0, 2, 0, 0), ORDER(1, 2, 0, 0), ORDER(0, 1, 2, 0),
+    ORDER(3, 0, 0, 0), ORDER(0, 3, 0, 0), ORDER(1, 3, 0, 0), ORDER(0, 1, 3, 0),
+    ORDER(2, 3, 0, 0), ORDER(0, 2, 3, 0), ORDER(1, 2, 3, 0), ORDER(0, 1, 2, 3),
+};
+
 #define NAME(name) name##_avx2
 #define LABEL "avx2"
 #define LANES 4
 #define TARGET __attribute__((target("avx2,popcnt")))
 #define SPLAT(x) _mm256_set1_pd(x)
 #define SELECT(m, a, b) _mm256_blendv_pd(b, a, (vec)(m))
+#define COMPRESS(a, l) ((vec)_mm256_permutevar8x32_ps((__m256)(a), _mm256_loadu_si256((const __m256i *)compress_orders_avx2[l])))
 #define LOWER(a, b) _mm256_min_pd(a, b)
 #define HIGHER(a, b) _mm256_max_pd(a, b)
 #define FLOOR(a) _mm256_floor_pd(a)
@@ -98,6 +112,7 @@ static inline __attribute__((target("avx2"))) int32_t highest_lane_avx2(__m256i 
 #define TARGET
 #define SPLAT(x) ((vec)vdupq_n_f64(x))
 #define SELECT(m, a, b) ((vec)vbslq_f64((uint64x2_t)(m), a, b))
+#define COMPRESS(a, l) COMPRESS_TWO(a, l)
 #define LOWER(a, b) ((vec)vminnmq_f64(a, b)) /* the "nm" forms ignore a NaN; vminq and vmaxq would return it */
 #define HIGHER(a, b) ((vec)vmaxnmq_f64(a, b))
 #define FLOOR(a) ((vec)vrndmq_f64(a))

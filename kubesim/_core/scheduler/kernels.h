@@ -137,7 +137,7 @@ typedef struct {
     ptrdiff_t (*best_rows)(const Totals *, const Part *, int part_count, uint64_t *best, ptrdiff_t block_count);
     ptrdiff_t (*best_scored_rows)(const Totals *, const double *scores, uint64_t *best, ptrdiff_t block_count);
     /* A user's score function: kernels_packed.h */
-    void (*gather)(double *packed, const double *values, const uint64_t *rows, ptrdiff_t block_count);
+    void (*gather)(double *packed, ptrdiff_t count, const double *values, const uint64_t *rows, ptrdiff_t block_count);
     double (*highest_packed)(const double *packed, ptrdiff_t count);
     void (*rows_at_least_packed)(uint64_t *found, const uint64_t *rows, const double *packed, ptrdiff_t count, double low, ptrdiff_t blocks);
     double (*highest_in_block)(const double *block_values, uint64_t rows);

@@ -61,7 +61,7 @@ cdef extern from "kernels.h" nogil:
         ptrdiff_t (*best_rows)(const Totals *, const Part *, int, uint64_t *, ptrdiff_t) noexcept nogil
         ptrdiff_t (*best_scored_rows)(const Totals *, const double *, uint64_t *, ptrdiff_t) noexcept nogil
         # The inputs and results of a user's score function:
-        void (*gather)(double *, const double *, const uint64_t *, ptrdiff_t) noexcept nogil
+        void (*gather)(double *, ptrdiff_t, const double *, const uint64_t *, ptrdiff_t) noexcept nogil
         double (*highest_packed)(const double *, ptrdiff_t) noexcept nogil
         void (*rows_at_least_packed)(uint64_t *, const uint64_t *, const double *, ptrdiff_t, double, ptrdiff_t) noexcept nogil
         double (*highest_in_block)(const double *, uint64_t) noexcept nogil

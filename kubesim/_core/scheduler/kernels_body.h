@@ -60,6 +60,7 @@ static const Kernels NAME(kernels) = {
 #undef TARGET
 #undef SPLAT
 #undef SELECT
+#undef COMPRESS
 #undef LOWER
 #undef HIGHER
 #undef FLOOR

@@ -5,12 +5,23 @@
 
 #define SPARSE_ROWS_MAX 8 /* so few rows of a block are faster to visit one by one than with vectors */
 
-/* Copy the values of a set of rows to a packed array. */
-KERNEL void NAME(gather)(double *restrict packed, const double *restrict values, const uint64_t *rows, ptrdiff_t block_count) {
+/* Copy the values of a set of `count` rows to a packed array. */
+KERNEL void NAME(gather)(
+    double *restrict packed, ptrdiff_t count, const double *restrict values, const uint64_t *rows, ptrdiff_t block_count
+) {
+    const double *end = packed + count;
     for (ptrdiff_t block = 0; block < block_count; block++, values += BLOCK_ROWS) {
-        if (rows[block] == UINT64_MAX) {
+        int size = __builtin_popcountll(rows[block]);
+        if (size == BLOCK_ROWS) {
             UNROLLED for (int row = 0; row < BLOCK_ROWS; row += LANES) AT(packed, row) = AT(values, row);
             packed += BLOCK_ROWS;
+        } else if (size > SPARSE_ROWS_MAX && end - packed >= size + LANES) { /* the last store goes beyond the block's items */
+            uint64_t left = rows[block];
+            _Pragma("GCC unroll 16") for (int row = 0; row < BLOCK_ROWS; row += LANES, left >>= LANES) {
+                uint64_t lanes = left & ((1 << LANES) - 1);
+                AT(packed, 0) = COMPRESS(AT(values, row), lanes);
+                packed += __builtin_popcountll(lanes);
+            }
         } else {
             for (uint64_t left = rows[block]; left; left &= left - 1) *packed++ = values[__builtin_ctzll(left)];
         }

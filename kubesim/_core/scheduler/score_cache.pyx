@@ -21,13 +21,10 @@ from libc.math cimport INFINITY
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
-from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, add_row, clear_rows, has_row, remove_row, set_bytes
 from kubesim._core.scheduler.memory cimport allocate
 from kubesim._core.scheduler.score_inputs cimport ScoreColumn, ScoreInputs, lowest_bit, take_row
 from kubesim._core.scheduler.scorer cimport Scorer
-
-from numpy import empty
 
 cdef enum:
     SIZES_MAX = 64  # the empty rows of further sizes are scored one by one; shrinks to 1
@@ -329,8 +326,8 @@ cdef int audit(CachingScorer scorer, const double *scores_N, const uint64_t *row
     cdef uint64_t rows
     for row in scorer.samples[: scorer.sample_count]:
         sample_by_size[scorer.size_N[row]] = row
-    assumed_K = empty(count)
-    cdef double *assumed = <double *> memory_of(assumed_K, count * sizeof(double))
+    cdef double *assumed
+    assumed_K = scorer.inputs.arrays.empty(count, &assumed)
     for block in range(scorer.inputs.block_count):
         rows = rows_B[block]
         while rows:
@@ -338,6 +335,6 @@ cdef int audit(CachingScorer scorer, const double *scores_N, const uint64_t *row
             assumed[position] = scores_N[sample_by_size[scorer.size_N[row]] if has_row(scorer.empty_B, row) else row]
             position += 1
     fresh_K = scorer.call(rows_B, count)
-    if memcmp(assumed, memory_of(fresh_K, count * sizeof(double)), count * sizeof(double)):
+    if memcmp(assumed, scorer.items_of(fresh_K, count), count * sizeof(double)):
         names = [scorer.inputs.table.names[row] for row in scorer.rows_of(rows_B)]
         scorer.score.check_mark(assumed_K, fresh_K, names, scorer.requests())

@@ -3,6 +3,7 @@
 cimport cython
 from libc.stdint cimport int64_t, uint64_t
 
+from kubesim._core.memory.float_arrays cimport FloatArrays
 from kubesim._core.scheduler.kernels cimport Kernels
 
 
@@ -24,6 +25,7 @@ cdef class ScoreColumn:
 
 cdef class ScoreInputs:
     cdef const Kernels *kernels
+    cdef FloatArrays arrays
     cdef readonly object table  # the scheduler's node table, which knows the names of the nodes and of the resources
     cdef object check_resource  # raises KeyError for a name that no resource can have
     cdef Py_ssize_t row_count   # the rows that the host can be asked about

@@ -1,1 +1,3 @@
+USES_C_INTERFACE: bool
+
 class ScoreInputs: ...

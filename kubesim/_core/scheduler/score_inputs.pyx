@@ -1,3 +1,4 @@
+# cython: always_allow_keywords=True, binding=False
 """The two arguments of a user's score function, and the copies of the nodes' amounts that they read.
 
 A *host* has the nodes and the Pod: the scheduler's node table (score_step.pyx), or the array loop (array_loop/score_inputs.pxi). Each
@@ -11,6 +12,7 @@ Array suffixes: N rows, B blocks of 64 rows, K the rows of one call, and G the G
 cimport cython
 from libc.stdint cimport uint64_t
 
+from kubesim._core.memory.float_arrays cimport FloatArrays
 from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, set_bytes
 from kubesim._core.scheduler.memory cimport allocate
@@ -18,6 +20,7 @@ from kubesim._core.scheduler.memory cimport allocate
 from numpy import empty
 
 cdef str GPU = "gpu"
+USES_C_INTERFACE = True  # tests turn this off
 
 
 @cython.final
@@ -29,6 +32,7 @@ cdef class ScoreInputs:
     """The amounts of one host. A subclass calls this constructor, and sets ``kernels``."""
 
     def __init__(self, table, Py_ssize_t row_count, check_resource):
+        self.arrays = FloatArrays(USES_C_INTERFACE)
         self.table = table
         self.check_resource = check_resource
         self.row_count = row_count
@@ -165,7 +169,7 @@ cdef class NodesArgument:
 
 cdef inline object packed(NodesArgument nodes, const double *values_N):
     """Return the values of the call's rows as a new array."""
-    values_K = empty(nodes.count)
-    cdef double *items = <double *> memory_of(values_K, nodes.count * sizeof(double))
-    nodes.inputs.kernels.gather(items, values_N, nodes.rows_B, nodes.inputs.block_count)
+    cdef double *items
+    values_K = nodes.inputs.arrays.empty(nodes.count, &items)
+    nodes.inputs.kernels.gather(items, nodes.count, values_N, nodes.rows_B, nodes.inputs.block_count)
     return values_K

@@ -26,5 +26,6 @@ cdef class Scorer:
     cdef object call(self, const uint64_t *rows_B, Py_ssize_t count)
     cdef int mark_best(self, scores_K, const uint64_t *rows_B, Py_ssize_t count, uint64_t *best_B) except -1
     cdef double *unpack(self, scores_K, const uint64_t *rows_B, double *scores_N) except NULL
+    cdef const double *items_of(self, scores_K, Py_ssize_t count) except NULL
     cdef list rows_of(self, const uint64_t *rows_B)
     cdef dict requests(self)

@@ -7,19 +7,14 @@ A set of rows has the suffix ``_B``, and a word for each block of 64 rows. An ar
 *packed*: it has an item for each row of a set.
 """
 
-from cpython.buffer cimport PyBUF_STRIDES, PyBuffer_Release, PyObject_GetBuffer
 from libc.math cimport INFINITY, isnan
 from libc.stdint cimport uint64_t
 
-from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, copy_rows, has_row, set_bytes
 from kubesim._core.scheduler.memory cimport allocate
 from kubesim._core.scheduler.score_inputs cimport ScoreColumn, NodesArgument, PodArgument, ScoreInputs, take_row
 
 import numpy as np
-
-cdef object ARRAY = np.ndarray
-cdef object FLOAT64 = np.dtype(np.float64)
 
 
 cdef class Scorer:
@@ -99,10 +94,10 @@ cdef class Scorer:
             nodes.inputs = None
             self.is_calling = False
         self.scored_count += count
-        cdef const double *items = plain_items(scores_K, count)
+        cdef const double *items = self.inputs.arrays.items_of(scores_K, count)
         if items == NULL:
             scores_K = self.score.as_scores(scores_K, count)
-            items = plain_items(scores_K, count)
+            items = self.inputs.arrays.items_of(scores_K, count)
         self.highest = self.inputs.kernels.highest_packed(items, count)
         if isnan(self.highest):
             row = self.rows_of(rows_B)[np.isnan(scores_K).argmax()]
@@ -111,7 +106,7 @@ cdef class Scorer:
 
     cdef int mark_best(self, scores_K, const uint64_t *rows_B, Py_ssize_t count, uint64_t *best_B) except -1:
         """Write the rows with the highest score, right after the ``call`` that has returned ``scores_K``."""
-        cdef const double *items = <const double *> memory_of(scores_K, count * sizeof(double))
+        cdef const double *items = self.items_of(scores_K, count)
         self.inputs.kernels.rows_at_least_packed(best_B, rows_B, items, count, self.highest, self.inputs.block_count)
 
     cdef double *unpack(self, scores_K, const uint64_t *rows_B, double *scores_N) except NULL:
@@ -119,7 +114,7 @@ cdef class Scorer:
         cdef Py_ssize_t block
         cdef Py_ssize_t block_count = self.inputs.block_count
         cdef Py_ssize_t count = self.inputs.kernels.count_rows(rows_B, block_count)
-        cdef const double *item = <const double *> memory_of(scores_K, count * sizeof(double))
+        cdef const double *item = self.items_of(scores_K, count)
         cdef uint64_t rows
         if scores_N == NULL:
             if self.unpacked_N == NULL:
@@ -132,6 +127,13 @@ cdef class Scorer:
                 item += 1
         return scores_N
 
+    cdef const double *items_of(self, scores_K, Py_ssize_t count) except NULL:
+        """Return the items of what ``call`` has returned."""
+        cdef const double *items = self.inputs.arrays.items_of(scores_K, count)
+        if items == NULL:  # only another thread could have done that
+            raise RuntimeError("the array that `score` has returned was changed while it was read")
+        return items
+
     cdef list rows_of(self, const uint64_t *rows_B):
         """Return a set of rows as a list, for an error."""
         cdef Py_ssize_t row
@@ -141,15 +143,3 @@ cdef class Scorer:
         """Return the present Pod's requests of the resources that the function has read, for an error."""
         cdef ScoreColumn column
         return {column.resource: self.inputs.request(column) for column in self.inputs.columns}
-
-
-cdef inline const double *plain_items(scores, Py_ssize_t count) except? NULL:
-    """Return the items of a contiguous, aligned float64 array of ``count`` items, or NULL for anything else."""
-    cdef Py_buffer view
-    if type(scores) is not ARRAY or scores.dtype is not FLOAT64:
-        return NULL
-    PyObject_GetBuffer(scores, &view, PyBUF_STRIDES)
-    cdef bint is_plain = view.ndim == 1 and view.shape[0] == count and view.strides[0] == sizeof(double)
-    cdef const double *items = <const double *> view.buf
-    PyBuffer_Release(&view)
-    return items if is_plain and <size_t> items % sizeof(double) == 0 else NULL
