@@ -7,7 +7,7 @@ recording of a real cluster's jobs. In a replay, containers start instantly, GPU
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from fractions import Fraction
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address
 from numbers import Real
 from typing import Any
 
@@ -130,7 +130,7 @@ def _with_large_pod_cidrs(nodes: Iterable[Object]) -> Iterator[Object]:
             continue
         host_bits = min((pod_limit + 2).bit_length(), HOST_BITS_MAX)  # some addresses of a podCIDR are not available to Pods
         address = -(-address >> host_bits) << host_bits  # round up to a multiple of the network's size
-        yield {**node, "spec": {**spec, "podCIDR": str(IPv4Network((address, 32 - host_bits)))}}
+        yield {**node, "spec": {**spec, "podCIDR": f"{IPv4Address(address)}/{32 - host_bits}"}}
         address += 1 << host_bits
 
 

@@ -17,6 +17,8 @@ from libc.string cimport memcpy, memmove
 
 from kubesim._core.batch.memory cimport reallocate
 
+from kubesim.interruptions import raise_if_interruption
+
 import numpy as np
 
 cdef object ndarray = np.ndarray
@@ -76,6 +78,7 @@ cdef class Ranking:
             if not read_answer(self, answer):
                 read_answer(self, self.as_floats(answer, jobs_Q))
         except Exception as error:
+            raise_if_interruption(error)
             raise self.failure(error, now_ns) from error
         return 0
 

@@ -21,7 +21,7 @@ from libc.math cimport INFINITY
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
-from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, add_row, clear_rows, has_row, remove_row, set_bytes
+from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, add_row, clear_rows, copy_rows, has_row, remove_row, set_bytes, subtract, unite
 from kubesim._core.scheduler.memory cimport allocate
 from kubesim._core.scheduler.score_inputs cimport ScoreColumn, ScoreInputs, lowest_bit, take_row
 from kubesim._core.scheduler.scorer cimport Scorer
@@ -31,6 +31,7 @@ cdef enum:
     NEW_REQUESTS_MAX = 256  # a request recurs if it comes again before so many new ones have; shrinks to 1
     KEPT_REQUESTS_MAX = 512  # shrinks to 1
     KEPT_SCORES_MAX = 4_000_000  # of all requests together, at 8 bytes each; shrinks to 1
+    RING_SIZE = 1024  # a request's scores are dropped after so many changes to rows; shrinks to 2
     NO_SIZE = -1
     NOT_READ = -1
 
@@ -76,8 +77,7 @@ cdef class CachingScorer(Scorer):
     cdef dict kept_by_request     # the oldest first
     cdef Py_ssize_t kept_count_max
     cdef int64_t version          # the number of changes to rows so far
-    cdef double *changed_at_N     # its value at each row's last change; doubles, so that the kernels can compare them
-    cdef int64_t *changed_at_B    # the same for each block
+    cdef int32_t ring[RING_SIZE]  # the row of change i is at i % RING_SIZE
     cdef uint64_t *scratch_B
 
     def __init__(self, score, ScoreInputs inputs not None):
@@ -92,13 +92,10 @@ cdef class CachingScorer(Scorer):
         self.scratch_B = self.distinct_B + block_count
         self.sized_SB = self.scratch_B + block_count
         self.kept_count_max = max(min(<Py_ssize_t> KEPT_REQUESTS_MAX, KEPT_SCORES_MAX // max(size, 1)), 1)
-        self.changed_at_N = <double *> allocate(self.memory, size * sizeof(double))
-        self.changed_at_B = <int64_t *> allocate(self.memory, block_count * sizeof(int64_t))
 
     cdef int note_change(self, Py_ssize_t row, bint is_resized) except -1:
+        self.ring[self.version % RING_SIZE] = row
         self.version += 1
-        self.changed_at_N[row] = self.version
-        self.changed_at_B[row // BLOCK_ROWS] = self.version
         if self.column_count != len(self.inputs.columns):  # the next choice finds all sizes again
             return 0
         if is_resized:
@@ -274,23 +271,22 @@ cdef int score_changed_rows(CachingScorer scorer, KeptScores kept) except -1:
     """Call the function for those of ``distinct_B`` that have no valid score, if there are any."""
     cdef ScoreInputs inputs = scorer.inputs
     cdef uint64_t *unknown_B = scorer.scratch_B
-    cdef uint64_t changed
+    cdef int64_t change
     cdef Py_ssize_t block
-    for block in range(inputs.block_count):
-        if scorer.changed_at_B[block] > kept.version:
-            changed = kept.known_B[block]
-            inputs.kernels.keep_at_least(&changed, scorer.changed_at_N + block * BLOCK_ROWS, kept.version + 1, 1)
-            kept.known_B[block] ^= changed
-        unknown_B[block] = scorer.distinct_B[block] & ~kept.known_B[block]
+    if scorer.version - kept.version > RING_SIZE:
+        clear_rows(kept.known_B, inputs.block_count)
+    else:
+        for change in range(kept.version, scorer.version):
+            remove_row(kept.known_B, scorer.ring[change % RING_SIZE])
     kept.version = scorer.version
+    subtract(copy_rows(unknown_B, scorer.distinct_B, inputs.block_count), kept.known_B, inputs.block_count)
     cdef Py_ssize_t count = inputs.kernels.count_rows(unknown_B, inputs.block_count)
     if not count:
         return 0
     scorer.unpack(scorer.call(unknown_B, count), unknown_B, kept.scores_N)
+    unite(kept.known_B, unknown_B, inputs.block_count)
     for block in range(inputs.block_count):
-        if unknown_B[block]:
-            kept.known_B[block] |= unknown_B[block]
-            kept.compared_B[block] = 0
+        kept.compared_B[block] = 0 if unknown_B[block] else kept.compared_B[block]
 
 
 cdef void mark_best_kept(CachingScorer scorer, KeptScores kept, uint64_t *best_B) noexcept:

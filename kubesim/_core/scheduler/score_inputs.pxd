@@ -1,10 +1,13 @@
 # Declarations for score_inputs.pyx: what a user's score function reads.
 # A *row* is the index of a node, and a *block* is 64 rows. Suffixes give the dimensions: N rows, B blocks, and G the GPUs of a node.
 cimport cython
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from kubesim._core.memory.float_arrays cimport FloatArrays
 from kubesim._core.scheduler.kernels cimport Kernels
+
+cdef enum:
+    FEW_ROWS_MAX = 128  # a list of so few rows is faster to read than their set; shrinks to 2
 
 
 cdef struct Amount:  # of one resource on one row, in the units of the host
@@ -57,6 +60,9 @@ cdef class NodesArgument:
     cdef ScoreInputs inputs  # None after the call
     cdef const uint64_t *rows_B
     cdef Py_ssize_t count    # the size of that set
+    cdef int32_t few_rows[FEW_ROWS_MAX]  # its rows as a list, if there are so few
+
+    cdef void show(self, ScoreInputs inputs, const uint64_t *rows_B, Py_ssize_t count) noexcept
 
 
 cdef inline Py_ssize_t take_row(uint64_t *rows, Py_ssize_t block) noexcept:

@@ -131,6 +131,22 @@ cdef class PodArgument:
 cdef class NodesArgument:
     """The nodes on which the Pod fits. See ``kubesim.ScoredNodes``."""
 
+    cdef void show(self, ScoreInputs inputs, const uint64_t *rows_B, Py_ssize_t count) noexcept:
+        """Begin a call with a set of ``count`` rows."""
+        cdef Py_ssize_t block
+        cdef Py_ssize_t position = 0
+        cdef uint64_t rows
+        self.inputs = inputs
+        self.rows_B = rows_B
+        self.count = count
+        if count > FEW_ROWS_MAX:
+            return
+        for block in range(inputs.block_count):
+            rows = rows_B[block]
+            while rows:
+                self.few_rows[position] = take_row(&rows, block)
+                position += 1
+
     def __len__(self):
         during_call(self.inputs)
         return self.count
@@ -169,7 +185,12 @@ cdef class NodesArgument:
 
 cdef inline object packed(NodesArgument nodes, const double *values_N):
     """Return the values of the call's rows as a new array."""
+    cdef Py_ssize_t position
     cdef double *items
     values_K = nodes.inputs.arrays.empty(nodes.count, &items)
-    nodes.inputs.kernels.gather(items, nodes.count, values_N, nodes.rows_B, nodes.inputs.block_count)
+    if nodes.count > FEW_ROWS_MAX:
+        nodes.inputs.kernels.gather(items, nodes.count, values_N, nodes.rows_B, nodes.inputs.block_count)
+        return values_K
+    for position in range(nodes.count):
+        items[position] = values_N[nodes.few_rows[position]]
     return values_K

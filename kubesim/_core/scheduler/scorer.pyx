@@ -82,9 +82,7 @@ cdef class Scorer:
         cdef PodArgument pod = PodArgument.__new__(PodArgument)
         cdef NodesArgument nodes = NodesArgument.__new__(NodesArgument)
         pod.inputs = self.inputs
-        nodes.inputs = self.inputs
-        nodes.rows_B = rows_B
-        nodes.count = count
+        nodes.show(self.inputs, rows_B, count)
         self.is_calling = True
         try:
             scores_K = self.function(pod, nodes)

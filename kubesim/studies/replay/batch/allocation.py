@@ -23,6 +23,7 @@ from kubesim._core.batch.allocating import AllocatingStrategy
 from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim._core.batch.strategy import FitTest
 from kubesim.errors import PluginError
+from kubesim.interruptions import raise_if_interruption
 from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND
 from kubesim.report.units import duration
@@ -168,6 +169,7 @@ class Allocations:
         try:
             answer = self._allocate(decision)
         except Exception as error:
+            raise_if_interruption(error)
             raise PluginError(f"the allocator {self._name} fails at {decision.time:g} s: {error!r}") from error
         try:
             self.plan(answer)

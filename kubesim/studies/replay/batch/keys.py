@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 from kubesim._core.batch.jobs import ELAPSED, REMAINING
 from kubesim._core.batch.ranking import Ranking
 from kubesim.errors import PluginError
+from kubesim.interruptions import raise_if_interruption
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
 from kubesim.studies.replay.batch.jobs import JobColumns, Order
@@ -104,6 +105,7 @@ def _positions_by_order(order: Order, columns: JobColumns) -> Ints:
             if key is None or not key <= key:  # noqa: PLR0124 (NaN)
                 raise TypeError(f"{key!r} cannot be sorted")
         except Exception as error:
+            raise_if_interruption(error)
             hint = "; a function of (jobs, now) goes into BatchQueue(rank=...)" if "positional argument" in str(error) else ""
             raise PluginError(f"the queue's order {name} fails for the job at {columns.trace.location(job)}: {error!r}{hint}") from error
         keys.append(key)
