@@ -11,7 +11,7 @@ For example, a node has 8 CPUs, and the order is A (waiting, 4 CPUs), B (running
 last. B keeps running. Nothing is left for C, so it is suspended before A starts.
 
 If no unit is suspended, the scheduler may choose other nodes than the plan. The rest of the decision is then planned again if a later
-start finds no room, or if a waiting unit fits in the room that was left.
+start finds no room, or if a waiting unit fits in the room that was left (left_room.pxi).
 
 A unit that the queue has *given up* (studies/replay/batch/stalls.py) blocks nothing and suspends nothing. When the dispatcher *offers* it,
 it takes what is free at its place in the order.
@@ -26,12 +26,13 @@ A node's *row* is its index. The suffix of an array's name gives its dimensions:
 """
 
 cimport cython
+from cpython.mem cimport PyMem_Free
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy
 
-from kubesim._core.batch.bit_set cimport next_member
+from kubesim._core.batch.bit_set cimport BitSet, allocate_bits, next_member, set_member
 from kubesim._core.batch.fronts cimport is_within
-from kubesim._core.batch.jobs cimport GIVEN_UP, RUNNING, SUBMITTED, WAITING, Jobs, size_of, unit_count
+from kubesim._core.batch.jobs cimport GIVEN_UP, RUNNING, SUBMITTED, WAITING, Jobs, size_of, unit_count, unit_of
 from kubesim._core.batch.order cimport RankedOrder
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest, add_scaled, holds, is_unequal, partition_of
@@ -49,6 +50,8 @@ cdef enum:
 
 COST_REASON = "an index that cost more than it saved"
 GIVEN_UP_REASON = "a job that the queue has stopped waiting for"
+
+include "left_room.pxi"
 
 
 @cython.final
@@ -68,26 +71,26 @@ cdef class SuspendingStrategy(Strategy):
     cdef SparsePlan sparse  # fills the output of ``plan`` in its place, or is None. With it, ``order`` has no running jobs
     cdef readonly str drop_reason  # why ``sparse`` was dropped, as a noun phrase; otherwise empty
     cdef bint needs_plan
-    cdef list started      # the entries of ``plan.starts`` that have been carried out
+    cdef bint has_started  # whether a unit of the current plan has started
     cdef bint has_made_room  # whether the victims of the current plan were suspended before it was made
     cdef set given_up_jobs   # those with a unit that may be offered. They stay in ``order`` until they end
     cdef list limited_rows   # those whose entry in ``limit_N`` is not 0
-    cdef int64_t[::1] most_free_R  # scratch space for ``leaves_room``
+    cdef LeftRoom left_room
 
     def __init__(self, FitTest fit, RankedOrder order not None, shape_J, bint blocking, Quota quota, SparsePlan sparse):
         Strategy.__init__(self, fit, order)
         self.suspends = True
         self.given_up_jobs = set()
         self.limited_rows = []
-        self.started = []
-        self.most_free_R = np.zeros(self.resources.resource_count, np.int64)
         self.plan = Plan(fit, order, Misfits(shape_J), blocking, None if quota is None else quota.copy())
+        self.left_room = LeftRoom(self.plan, shape_J)
         self.sparse = sparse
         self.drop_reason = ""
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
         """Keep the unit's job in the order for as long as it has waiting or active Pods."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
+        self.left_room.job_changed(job)
         if self.sparse is not None:
             self.sparse.unit_changed(unit)
         if self.sparse is not None and self.jobs.state_P[unit] == GIVEN_UP and self.resources.fits_empty(unit):
@@ -112,7 +115,7 @@ cdef class SuspendingStrategy(Strategy):
     cdef int pod_added(self, Py_ssize_t pod, int64_t now_ns) except -1:
         if self.sparse is not None:
             self.sparse.index.add(pod)
-        return 0
+        return self.left_room.pod_added(pod)
 
     cdef int pod_leaving(self, Py_ssize_t pod) except -1:
         if self.sparse is not None:
@@ -135,6 +138,7 @@ cdef class SuspendingStrategy(Strategy):
 
     cdef Action next_action(self) except *:
         """Return the plan's next action: first the suspension of all victims, then each start, and last FINISH."""
+        cdef Py_ssize_t unit
         cdef Action action
         while True:
             if self.needs_plan:
@@ -142,21 +146,23 @@ cdef class SuspendingStrategy(Strategy):
                 if self.victims:
                     return Action(SUSPEND, -1)
             if self.plan.starts:
-                planned = self.plan.starts.pop()
-                action = self.start(unit=planned[0], rows=planned[1])
+                unit, rows = self.plan.starts.pop()
+                action = self.start(unit, rows)
                 if action.verb != FINISH:
-                    self.started.append(planned)
+                    self.has_started = True
+                    self.left_room.note_start(unit, rows)
                     return action
                 # The unit cannot start as planned. If nothing has started since the plan was made, a new plan would be the same.
-                if not self.started:
-                    self.plan.refused.add(action.unit)
-            elif not self.leaves_room():
+                if not self.has_started:
+                    self.plan.refused.add(unit)
+            elif self.confines() or not self.left_room.holds_blocked_unit():
                 return Action(FINISH, self.plan.first_blocked)
             self.discard_plan()
 
     cdef inline int make_plan(self) except -1:
         self.needs_plan = False
-        self.started.clear()
+        self.has_started = False
+        self.left_room.begin_plan()
         if self.sparse is None:
             self.plan.make()
         else:
@@ -229,52 +235,6 @@ cdef class SuspendingStrategy(Strategy):
             limit_N[row] += 1
         self.limited_rows = rows
         return Action(START_WITHIN_LIMITS, unit)
-
-    # ---- room that the scheduler has left ------------------------------------------------------------------------------------
-
-    cdef inline bint leaves_room(self) except -1:
-        """After the last start, return whether a blocked unit fits after all, because Pods have gone to other nodes than planned."""
-        if self.plan.first_blocked < 0 or not self.started or self.confines() or not self.has_deviated():
-            return False
-        if self.plan.blocking:
-            return self.could_start(self.plan.first_blocked)
-        cdef const int64_t *most_free_R = self.read_most_free()
-        cdef Py_ssize_t job = -1
-        while (job := next_member(&self.jobs.queued_jobs, job + 1)) >= 0:
-            if not is_within(&self.plan.size_JX[job, <int> REQUESTS], most_free_R, self.resources.resource_count):
-                continue
-            if self.could_start(self.jobs.next_queued(job, start=0)):
-                return True
-        return False
-
-    cdef bint has_deviated(self) except -1:
-        cdef Py_ssize_t unit, pod, row
-        cdef list rows
-        for unit, rows in self.started:
-            for pod, row in enumerate(rows, unit):
-                if self.resources.row_P[pod] != row:
-                    return True
-        return False
-
-    cdef const int64_t *read_most_free(self) except NULL:
-        """Return the most that is free of each resource on any row that was planned for a start. No other has more room than planned."""
-        cdef Py_ssize_t row, resource
-        cdef list rows
-        self.most_free_R[:] = 0
-        for _, rows in self.started:
-            for row in rows:
-                for resource in range(self.resources.resource_count):
-                    self.most_free_R[resource] = max(self.most_free_R[resource], self.resources.free_NC[row, resource])
-        return &self.most_free_R[0]
-
-    cdef bint could_start(self, Py_ssize_t unit) except -1:
-        """Return whether a unit waits although it fits in what is free, and in the quota that the plan has left."""
-        cdef Quota quota = self.plan.quota
-        if self.jobs.state_P[unit] != WAITING or unit in self.plan.refused:
-            return False
-        if quota is not None and not quota.admits(self.jobs.job_P[unit], quota.borrowing):
-            return False
-        return self.fit.can_place(unit)
 
 
 @cython.final
