@@ -48,8 +48,7 @@ cdef class IndexedOrder(Order):
 
     cdef bint search(self, Py_ssize_t index) except -1
     cdef Py_ssize_t list_passing(self, int32_t *jobs, Py_ssize_t count_max) except -2
-    cdef void mark_taken(self, Py_ssize_t job) noexcept
-    cdef void hide_taken(self) noexcept
+    cdef void hide_until_rewind(self, Py_ssize_t job) noexcept
 
 
 cdef inline int judge_subtree(IndexedOrder order, Py_ssize_t index) except -1:

@@ -105,7 +105,9 @@ cdef class IndexedOrder(Order):
         return 0
 
     cdef Py_ssize_t peek(self) except -2:
-        self.hide_taken()
+        if self.unhidden >= 0:
+            hide(self, self.unhidden)
+            self.unhidden = -1
         if passes_all(self.job_filter):
             self.best_rank = self.subtrees[<int> ROOT].rank
         else:
@@ -116,7 +118,8 @@ cdef class IndexedOrder(Order):
     cdef Py_ssize_t take(self) except -2:
         cdef Py_ssize_t job = self.peek()
         if job >= 0:
-            self.mark_taken(job)
+            mark_taken(self, job)
+            self.unhidden = job
         return job
 
     def members_Q(self):
@@ -143,17 +146,11 @@ cdef class IndexedOrder(Order):
         list_subtree(self, ROOT, &listing)
         return listing.count if listing.count <= count_max else -1
 
-    cdef void mark_taken(self, Py_ssize_t job) noexcept:
-        """Keep the job that a search has just found from later searches, each of which must begin with ``hide_taken``."""
-        self.is_taken_J[job] = True
-        self.taken[self.taken_count] = job
-        self.taken_count += 1
-        self.unhidden = job
-
-    cdef void hide_taken(self) noexcept:
-        if self.unhidden >= 0:
-            hide(self, self.unhidden)
-            self.unhidden = -1
+    cdef void hide_until_rewind(self, Py_ssize_t job) noexcept:
+        """Treat a job as taken, for a caller that searches by itself."""
+        if not self.is_taken_J[job]:
+            mark_taken(self, job)
+            hide(self, job)
 
 
 # ---- building ----------------------------------------------------------------------------------------------------------------
@@ -297,6 +294,12 @@ cdef int64_t *write_ranks(IndexedOrder self, Py_ssize_t index, int64_t *ranks) n
 
 cdef inline int64_t *minimum_of(IndexedOrder self, Py_ssize_t index) noexcept:
     return self.minimum_TX + index * self.job_filter.width
+
+
+cdef inline void mark_taken(IndexedOrder self, Py_ssize_t job) noexcept:
+    self.is_taken_J[job] = True
+    self.taken[self.taken_count] = job
+    self.taken_count += 1
 
 
 cdef inline void show(IndexedOrder self, Py_ssize_t job) noexcept:

@@ -72,8 +72,8 @@ cdef class ShareOrder(Order):
     cdef int32_t[::1] first_lane_O  # -1 for an owner without jobs
     cdef double deflation           # turns an inflated share into a little less than the present one
     cdef Key best                   # of the passing jobs that the current search has found
-    cdef Key last_taken             # since ``rewind``, or BEFORE_ALL; with the shares of that moment
-    cdef Py_ssize_t last_owner      # its owner, or -1
+    cdef Py_ssize_t last_job        # the last that was taken since ``rewind``, or -1
+    cdef Key last_key               # its key at that moment
 
     def __init__(self, IndexedOrder tree not None, const int64_t[::1] lane_J not None, priority_J, FairShares shares not None):
         self.tree = tree
@@ -88,6 +88,7 @@ cdef class ShareOrder(Order):
         self.root_J = np.empty(len(priority_J), np.int32)
         self.first_lane_O = np.full(shares.owner_count, -1, np.int32)
         self.add_branches(ROOT, &lane_J[0])
+        self.last_job = -1
 
     def __dealloc__(self):
         PyMem_Free(self.branch_T)
@@ -128,30 +129,30 @@ cdef class ShareOrder(Order):
         for job in self.tree.taken[:taken_count]:
             if self.tree.is_member_J[job]:
                 self.lower_bounds(self.root_J[job])
-        self.last_taken = BEFORE_ALL
-        self.last_owner = -1
+        self.last_job = -1
         return 0
 
     cdef Py_ssize_t peek(self) except -2:
-        cdef Py_ssize_t job
+        cdef Py_ssize_t job = self.last_job
+        # Most jobs that were taken have started, or are too large. So a job is hidden only if the search will find it, or has.
+        cdef bint hides_job = job >= 0 and not self.job_filter.checks_resources
         while True:
-            self.tree.hide_taken()
+            if hides_job:
+                self.tree.hide_until_rewind(job)
             self.best = AFTER_ALL
             self.search(ROOT)
             if self.best.rank == NO_RANK:
                 return -1
             job = self.tree.job_by_rank[self.best.rank]
-            # A change of speeds can let a job pass that the filter has ruled out before. A scan does not go back for it.
-            if not self.is_passed_over(job):
+            hides_job = self.is_passed_over(job)
+            if not hides_job:
                 return job
-            self.tree.mark_taken(job)
 
     cdef Py_ssize_t take(self) except -2:
         cdef Py_ssize_t job = self.peek()
         if job >= 0:
-            self.tree.mark_taken(job)
-            self.last_taken = self.best
-            self.last_owner = self.owner_J[job]
+            self.last_job = job
+            self.last_key = self.best
         return job
 
     def members_Q(self):
@@ -177,10 +178,15 @@ cdef class ShareOrder(Order):
         return Key(self.priority_J[job], used_share, self.shares.accounts[owner].held_share, rank)
 
     cdef inline bint is_passed_over(self, Py_ssize_t job) noexcept:
-        """Return whether the job that a search has found is ahead of the last one taken, whose owner may have a new share by now."""
-        if self.owner_J[job] == self.last_owner:
-            return self.best.rank < self.last_taken.rank
-        return self.last_owner >= 0 and precedes(&self.best, &self.last_taken)
+        """Return whether the job that a search has found is not behind the last one taken, whose owner may have a new share by now.
+
+        A change of speeds can let a job pass that the filter has ruled out before. A scan does not go back for it.
+        """
+        if self.last_job < 0:
+            return False
+        if self.owner_J[job] == self.owner_J[self.last_job]:
+            return self.best.rank <= self.last_key.rank
+        return precedes(&self.best, &self.last_key)
 
     cdef bint search(self, Py_ssize_t index) except -1:
         """Lower ``best`` to the first job of a branch that passes the filter. Return whether all its visible members proved too large."""
@@ -212,18 +218,25 @@ cdef class ShareOrder(Order):
         return are_all_too_large
 
     cdef bint search_lane(self, Py_ssize_t index) except -1:
-        cdef Key key = self.key_of(self.tree.subtrees[index].rank)
+        cdef bint is_filtered = not passes_all(self.job_filter)
         cdef bint are_all_too_large = False
-        self.branch_T[index].bound = self.lane_bound(index)  # ``key_of`` has just brought the owner's usage up to date
-        if not precedes(&key, &self.best):
-            return False
-        if not passes_all(self.job_filter):
+        cdef int32_t rank = self.tree.subtrees[index].rank
+        cdef Key key
+        # The exact key is dear. Until a job is found, it cannot spare a search of the lane.
+        if not is_filtered or self.best.rank != NO_RANK:
+            key = self.key_of(rank)
+            self.branch_T[index].bound = self.lane_bound(index)  # ``key_of`` has brought the owner's usage up to date
+            if not precedes(&key, &self.best):
+                return False
+        if is_filtered:
             self.tree.best_rank = NO_RANK
             are_all_too_large = self.tree.search(index)
-            key = AFTER_ALL if self.tree.best_rank == NO_RANK else self.key_of(self.tree.best_rank)
+            if self.tree.best_rank == NO_RANK:
+                return are_all_too_large
+            key = self.key_of(self.tree.best_rank)
         if precedes(&key, &self.best):
             self.best = key
-        return are_all_too_large
+        return False
 
     # ---- bounds --------------------------------------------------------------------------------------------------------------
 

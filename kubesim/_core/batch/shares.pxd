@@ -1,4 +1,4 @@
-# Declarations for shares.pyx, which keeps the fair share of each owner of jobs. Array suffixes: P Pods, O owners, K counted resources.
+# Declarations for shares.pyx, which keeps the fair share of each owner of jobs. Array suffixes: P Pods, O owners, R resources.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -10,7 +10,7 @@ cdef struct Account:
     double weight
     float held_share        # as of the last ``update_held_share``
     bint has_changed        # whether it is listed in ``changed``
-    int64_t settled_ns      # the time up to which ``used_OK`` counts
+    int64_t settled_ns      # the time up to which ``used_OR`` counts
     int64_t evaluated_ns    # the time of ``used_share``, or -1
     double used_share
     double floor, ceiling   # bounds of its inflated share of usage, from ``evaluated_ns`` on
@@ -18,17 +18,16 @@ cdef struct Account:
 
 @cython.final
 cdef class FairShares:
-    cdef Holdings holdings
+    cdef Holdings holdings          # of the Pods whose resources the queue has not freed
     cdef Account *accounts          # by owner
     cdef Py_ssize_t owner_count
     cdef int32_t *changed           # the owners whose ``held_share`` is out of date
     cdef Py_ssize_t changed_count
     cdef int64_t now_ns             # the time of the last ``advance``
 
-    cdef const int64_t[::1] column_K  # each resource's column in ``holdings``
-    cdef const double[::1] total_K  # what all nodes have; infinite in place of 0
+    cdef const double[::1] total_R  # what all nodes have; infinite in place of 0
     cdef object read_totals
-    cdef bint have_nodes_changed    # since ``total_K`` was read
+    cdef bint have_nodes_changed    # since ``total_R`` was read
 
     # Only if ``counts_usage``:
     cdef bint counts_usage
@@ -36,7 +35,7 @@ cdef class FairShares:
     cdef Fifo charges               # what ``advance`` has yet to apply: each entry is a time, a Pod and its sign
     cdef uint8_t[::1] is_charged_P  # whether the Pod has got a node, and has not ended
     cdef Holdings charged           # those Pods, as of ``now_ns``
-    cdef double[:, ::1] used_OK
+    cdef double[:, ::1] used_OR
     cdef int64_t epoch_ns           # when ``inflation`` was 1
     cdef double inflation           # at ``now_ns``
 

@@ -9,7 +9,6 @@ class FairShares:
     def __init__(
         self,
         holdings: Holdings,
-        column_K: NDArray[np.int64],
         read_totals: Callable[[], NDArray[np.float64]],
         weight_O: NDArray[np.float64],
         half_life: float | None,

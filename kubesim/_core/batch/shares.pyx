@@ -11,7 +11,7 @@ on paper tie. They change only when the queue calls ``advance`` and ``update_hel
 Every share of usage changes as time passes, but only those that the queue asks for are computed. For the others there are bounds. An
 *inflated* share is multiplied by 2^(time / half-life), which undoes the decay: it never falls, and is constant while the owner is idle.
 
-Array suffixes: P Pods, O owners, K the resources that count.
+Array suffixes: P Pods, O owners, R the resources that count.
 """
 
 cimport cython
@@ -37,14 +37,13 @@ cdef class FairShares:
     """The shares of all owners. The dispatcher reports what happens to each Pod.
 
     Args:
-        holdings: The requests of the Pods that have a node, which others keep up to date. No Pod may have one yet.
-        column_K: The columns of ``holdings`` that count.
+        holdings: Empty sums of the resources that count. No one else may use them.
         read_totals: Returns what all nodes have of each of those resources, as float64.
         weight_O: The number by which each owner's shares are divided.
         half_life: In seconds; infinite if usage never decays. With None, usage is not counted, and all its shares are 0.
     """
 
-    def __init__(self, Holdings holdings not None, column_K, read_totals, const double[::1] weight_O not None, half_life):
+    def __init__(self, Holdings holdings not None, read_totals, const double[::1] weight_O not None, half_life):
         cdef Py_ssize_t owner
         self.holdings = holdings
         self.owner_count = weight_O.shape[0]
@@ -52,8 +51,7 @@ cdef class FairShares:
         self.changed = <int32_t *> zeroed(self.owner_count * sizeof(int32_t))
         for owner in range(self.owner_count):
             self.accounts[owner].weight = weight_O[owner]
-        self.column_K = column_K
-        self.total_K = np.full(len(column_K), np.inf)
+        self.total_R = np.full(holdings.width, np.inf)
         self.read_totals = read_totals
         self.have_nodes_changed = True
         self.inflation = 1
@@ -63,7 +61,7 @@ cdef class FairShares:
             self.charges = Fifo()
             self.is_charged_P = np.zeros(holdings.owner_P.shape[0], np.uint8)
             self.charged = Holdings(holdings.owner_J, holdings.owner_P, holdings.request_PR, self.owner_count)
-            self.used_OK = np.zeros((self.owner_count, len(column_K)))
+            self.used_OR = np.zeros((self.owner_count, holdings.width))
             forget_used_shares(self)
 
     def __dealloc__(self):
@@ -74,6 +72,7 @@ cdef class FairShares:
         self.have_nodes_changed = True
 
     cdef int on_pod_bound(self, Py_ssize_t pod, int64_t now_ns) except -1:
+        self.holdings.add(pod, 1)
         note_change(self, self.holdings.owner_P[pod])
         return set_charged(self, pod, True, now_ns) if self.counts_usage else 0
 
@@ -82,6 +81,7 @@ cdef class FairShares:
         return set_charged(self, pod, False, now_ns) if self.counts_usage else 0
 
     cdef void on_pod_freed(self, Py_ssize_t pod) noexcept:
+        self.holdings.add(pod, -1)
         note_change(self, self.holdings.owner_P[pod])
 
     cdef bint advance(self, int64_t now_ns) except -1:
@@ -110,8 +110,8 @@ cdef class FairShares:
         cdef Py_ssize_t resource, owner = self.changed[self.changed_count]
         cdef Account *account = &self.accounts[owner]
         cdef double share = 0
-        for resource in range(self.column_K.shape[0]):
-            share = max(share, self.holdings.held_RO[self.column_K[resource], owner] / self.total_K[resource])
+        for resource in range(self.holdings.width):
+            share = max(share, self.holdings.held_RO[resource, owner] / self.total_R[resource])
         old_share[0] = account.held_share
         account.held_share = <float> (share / account.weight)
         account.has_changed = False
@@ -125,8 +125,8 @@ cdef class FairShares:
         cdef Decay decay = decay_over(self, self.now_ns - account.settled_ns)
         cdef Py_ssize_t resource
         cdef double share = 0
-        for resource in range(self.column_K.shape[0]):
-            share = max(share, used_after(self, owner, resource, decay) / self.total_K[resource])
+        for resource in range(self.holdings.width):
+            share = max(share, used_after(self, owner, resource, decay) / self.total_R[resource])
         account.evaluated_ns = self.now_ns
         account.used_share = share / account.weight
         account.floor = account.used_share * self.inflation
@@ -147,9 +147,9 @@ cdef bint update_totals(FairShares self) except -1:
     self.have_nodes_changed = False
     totals = self.read_totals()
     totals[totals <= 0] = np.inf  # which leaves the resource out
-    if np.array_equal(totals, self.total_K):
+    if np.array_equal(totals, self.total_R):
         return False
-    self.total_K = totals
+    self.total_R = totals
     for owner in range(self.owner_count):
         note_change(self, owner)
     return True
@@ -183,8 +183,8 @@ cdef void settle(FairShares self, Py_ssize_t owner, int64_t time_ns) noexcept:
     """Add an owner's usage up to a time at which its Pods change."""
     cdef Decay decay = decay_over(self, time_ns - self.accounts[owner].settled_ns)
     cdef Py_ssize_t resource
-    for resource in range(self.column_K.shape[0]):
-        self.used_OK[owner, resource] = used_after(self, owner, resource, decay)
+    for resource in range(self.holdings.width):
+        self.used_OR[owner, resource] = used_after(self, owner, resource, decay)
     self.accounts[owner].settled_ns = time_ns
 
 
@@ -197,7 +197,7 @@ cdef inline Decay decay_over(FairShares self, int64_t span_ns) noexcept:
 
 
 cdef inline double used_after(FairShares self, Py_ssize_t owner, Py_ssize_t resource, Decay decay) noexcept:
-    return self.used_OK[owner, resource] * decay.kept + self.charged.held_RO[self.column_K[resource], owner] * decay.seconds
+    return self.used_OR[owner, resource] * decay.kept + self.charged.held_RO[resource, owner] * decay.seconds
 
 
 cdef void forget_used_shares(FairShares self) noexcept:

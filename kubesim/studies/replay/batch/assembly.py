@@ -104,7 +104,7 @@ def attach_queue(
     # The order of the waiting jobs, and the dispatcher that starts them.
     state = QueueState(player, columns, jobs, nodes)
     keys = SortKeys(queue, columns, state)
-    shares = fair_shares(queue, player.trace, state, nodes) if queue.rank in SHARE_RANKS else None
+    shares = fair_shares(queue, columns, state, nodes) if queue.rank in SHARE_RANKS else None
     order = queue_order(player, queue, jobs, keys, nodes, quota) if shares is None else share_order(columns, queue, shares, nodes, quota)
     assert isinstance(queue.interval, int | None)  # validated, and in nanoseconds
     timing = Timing(config.watch_latency_ns, player.cycle_ns, queue.interval or 0, reorders_each_pass=keys.rank_J is None)

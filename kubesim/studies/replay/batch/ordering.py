@@ -79,7 +79,11 @@ def _job_filter(trace: Trace, queue: BatchQueue, nodes: QueueNodes, quota: Quota
 def _groups(trace: Trace, queue: BatchQueue, nodes: QueueNodes, by_owner: bool) -> Ints:
     """Return a number for each job that sorts by partition, and then perhaps by owner."""
     group_J: Ints = nodes.capacity.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
-    return (group_J << len(trace.owners).bit_length()) | trace.owner_J if by_owner else group_J
+    if not by_owner:
+        return group_J
+    # A search can rarely rule out an owner with many jobs. Side by side, such owners make it enter fewer subtrees.
+    position_O = np.bincount(trace.owner_J).argsort(kind="stable").argsort()
+    return np.asarray((group_J << len(trace.owners).bit_length()) | position_O[trace.owner_J])
 
 
 def _index(job_filter: JobFilter, rank_J: Ints, group_J: Ints, size_JX: Ints) -> IndexedOrder:

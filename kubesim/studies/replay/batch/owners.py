@@ -48,11 +48,7 @@ class _Computed(NamedTuple):
 
 
 class OwnerSums:
-    """Creates the ``ResourceSums`` of each resource. Its methods raise KeyError for an unknown one.
-
-    Attributes:
-        column_of: The column of each resource in ``all_holdings``.
-    """
+    """Creates the ``ResourceSums`` of each resource. Its methods raise KeyError for an unknown one."""
 
     def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, node_resources: NodeResources) -> None:
         self._player = player
@@ -60,24 +56,12 @@ class OwnerSums:
         self._columns = columns
         self._jobs = jobs
         self._node_resources = node_resources
-        names = dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS))
-        self.column_of = {name: column for column, name in enumerate(names)}
-
-    @cached_property
-    def all_holdings(self) -> Holdings:
-        """The compiled sums of all resources, which the queue keeps up to date from the first read on."""
-        request_PR = np.empty((self._trace.pod_count, len(self.column_of)))
-        for name, column in self.column_of.items():
-            request_PR[:, column] = _requests(self._trace, name)
-        holdings = self._jobs.holdings = Holdings(self._columns.owner_J, self._owner_P, request_PR, len(self._trace.owners))
-        for pod in self._node_resources.placed_pods():
-            holdings.add(pod, 1)
-        return holdings
+        self._resources = list(dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS)))
 
     def holdings(self, resource: str) -> ResourceSums:
         """Return a reader of the holdings."""
-        if resource in self.column_of:
-            return HeldResource(self.all_holdings, self.column_of[resource], unit_of(resource))
+        if resource in self._resources:
+            return HeldResource(self._all_holdings, self._resources.index(resource), unit_of(resource))
         check_resource(resource, self._trace)  # no job requests it
         return _Computed(partial(np.zeros, len(self._trace.owners)), self._columns.owner_J)
 
@@ -85,13 +69,18 @@ class OwnerSums:
         """Return a new counter of the usage."""
         amount_P = np.ascontiguousarray(_requests(self._trace, resource), np.int64)
         owner_count = len(self._trace.owners)
-        usage = OwnerUsage(self._node_resources, self._columns.owner_J, self._owner_P, amount_P, owner_count, unit_of(resource))
+        owner_J = self._columns.owner_J
+        usage = OwnerUsage(self._node_resources, owner_J, owner_J[self._trace.job_P], amount_P, owner_count, unit_of(resource))
         self._player.on_bind.append(usage.on_bind)
         return usage
 
     @cached_property
-    def _owner_P(self) -> Ints:
-        return np.asarray(self._columns.owner_J[self._trace.job_P])
+    def _all_holdings(self) -> Holdings:
+        """The sums of all resources, which the queue keeps up to date from the first read on."""
+        holdings = self._jobs.holdings = empty_holdings(self._columns, self._resources)
+        for pod in self._node_resources.placed_pods():
+            holdings.add(pod, 1)
+        return holdings
 
 
 class ElasticOwnerSums:
@@ -141,6 +130,15 @@ class ElasticOwnerSums:
 
     def _sum_by_owner(self, jobs_Q: Ints, amount_Q: Ints | Floats) -> Floats:
         return np.bincount(self._columns.owner_J[jobs_Q], amount_Q, len(self._trace.owners)).astype(float)
+
+
+def empty_holdings(columns: JobColumns, resources: list[str]) -> Holdings:
+    """Return the compiled sums of some resources, before any Pod is added."""
+    trace = columns.trace
+    request_PR = np.empty((trace.pod_count, len(resources)))
+    for column, name in enumerate(resources):
+        request_PR[:, column] = _requests(trace, name)
+    return Holdings(columns.owner_J, columns.owner_J[trace.job_P], request_PR, len(trace.owners))
 
 
 def unit_of(resource: str) -> int:

@@ -1,6 +1,6 @@
 """Set up the fair shares by which the built-in ranks "drf" and "fairshare" order the owners (users or teams) of a trace's jobs.
 
-_core/batch/shares.pyx defines a share. The suffix of an array's name gives its dimensions: O owners, R resources.
+_core/batch/shares.pyx defines a share. The suffix of an array's name gives its dimensions: O owners.
 """
 
 from collections.abc import Iterator
@@ -13,27 +13,25 @@ from kubesim.api.gpus import GPU, SHARE_RESOURCE
 from kubesim.api.resources import PODS
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats
+from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import DRF, BatchQueue
-from kubesim.studies.replay.batch.owners import ALL_GPUS, OwnerSums, unit_of
+from kubesim.studies.replay.batch.owners import ALL_GPUS, empty_holdings, unit_of
 from kubesim.studies.replay.batch.quotas import WILDCARD_OWNER
 from kubesim.studies.replay.batch.state import QueueState
 from kubesim.workload.traces.trace import Trace
 
 
-def fair_shares(queue: BatchQueue, trace: Trace, state: QueueState, nodes: QueueNodes) -> FairShares:
+def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes: QueueNodes) -> FairShares:
     """Return the shares of a validated queue, which follow the changes of the nodes."""
-    sums = state._owners
-    assert isinstance(sums, OwnerSums)
     resources = _counted_resources(nodes.resource_names)
 
     def read_totals() -> Floats:
         return np.array([state.allocatable(name).sum() * unit_of(name) for name in resources], float)
 
     weights = queue.weights or {}
-    weight_O = np.array([weights.get(owner, weights.get(WILDCARD_OWNER, 1)) for owner in trace.owners], float)
-    columns = np.array([sums.column_of[name] for name in resources], np.int64)
-    shares = FairShares(sums.all_holdings, columns, read_totals, weight_O, _half_life_seconds(queue))
+    weight_O = np.array([weights.get(owner, weights.get(WILDCARD_OWNER, 1)) for owner in columns.trace.owners], float)
+    shares = FairShares(empty_holdings(columns, resources), read_totals, weight_O, _half_life_seconds(queue))
     nodes.on_change.append(shares.on_nodes_change)
     return shares
 

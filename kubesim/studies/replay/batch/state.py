@@ -183,9 +183,9 @@ class QueueState:
         self._jobs = jobs
         self._nodes = nodes
         is_elastic = player.trace.inelastic is not None  # the original trace is kept only if an allocator may resize the jobs
-        self._owners = (ElasticOwnerSums if is_elastic else OwnerSums)(player, columns, jobs, nodes.node_resources)
-        self._holdings = cache(self._owners.holdings)
-        self._usage = cache(self._owners.usage)
+        sums = (ElasticOwnerSums if is_elastic else OwnerSums)(player, columns, jobs, nodes.node_resources)
+        self._holdings = cache(sums.holdings)
+        self._usage = cache(sums.usage)
         self._allocatable: dict[str, Floats] = {}  # only if the nodes never change
         self._holdings_read: set[str] = set()  # the dispatcher empties it before each call of a rank function
 
