@@ -28,6 +28,7 @@ from kubesim._core.batch.quota cimport NO_CLAIM
 from kubesim._core.batch.strategy cimport (
     FINISH, REPEAT, START, START_ON_ROWS, START_WITHIN_LIMITS, TRIAL_ALWAYS, Action, FitTest, is_misfit,
 )
+from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
@@ -110,10 +111,7 @@ cdef class InOrderStrategy(Strategy):
         cdef bint tries_preemption = counts_preemption and self.has_preemption
         # A user's plugin sees the order of the trials. Without those any order will do, and the queued jobs are the quickest to list.
         if self.has_trials or self.order.has_joined:
-            for job in self.order.members_Q().tolist():
-                if can_start_now(self, job) or (tries_preemption and can_preempt(self, job)):
-                    return True
-            return False
+            return can_start_in_order(self, tries_preemption)
         while (job := next_member(&self.jobs.queued_jobs, job + 1)) >= 0:
             if can_start_now(self, job) or (tries_preemption and can_preempt(self, job)):
                 return True
@@ -213,6 +211,17 @@ cdef inline bint can_start_now(InOrderStrategy self, Py_ssize_t job) except -1:
         return shape_fits(self, job) and is_admitted(self, job, unit)
     unit = self.jobs.next_queued(job, start=0)
     return is_admitted(self, job, unit) and self.fit.can_place(unit)
+
+
+cdef bint can_start_in_order(InOrderStrategy self, bint tries_preemption) except -1:
+    """Do the work of ``can_start_any`` from the front of the queue."""
+    members = self.order.members_Q()
+    cdef Py_ssize_t count = len(members)
+    cdef int64_t job
+    for job in (<const int64_t *> memory_of(members, count * sizeof(int64_t)))[:count]:
+        if can_start_now(self, job) or (tries_preemption and can_preempt(self, job)):
+            return True
+    return False
 
 
 cdef bint can_preempt(InOrderStrategy self, Py_ssize_t job) except -1:

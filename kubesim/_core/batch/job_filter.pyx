@@ -211,7 +211,7 @@ cdef int read_unreserved(JobFilter self, Py_ssize_t partition) except -1:
 
 cdef inline bint fits_node_by_node(JobFilter self, const int64_t *size, const Summary *summary, const int64_t *free_NC) noexcept:
     """Test what a summary cannot show: whether the free amounts are too scattered over the nodes for a gang, or over a node's GPUs."""
-    if size[<int> POD_COUNT] == 1 and not size[<int> GPU_MILLI]:
+    if (size[<int> POD_COUNT] == 1 or self.resources.row_count == 1) and not size[<int> GPU_MILLI]:
         return True
     cdef Partition usable
     usable.rows = summary.usable_rows
