@@ -51,6 +51,7 @@ nav:
 - Scheduling:
   - guides/benchmark.md
   - guides/replay.md
+  - guides/scores.md
   - guides/batch-queues.md
   - guides/policies.md
   - guides/episodes.md

@@ -138,6 +138,7 @@ def numpy_loop(sizes: list[Amounts], requests: list[Amounts], chosen: list[int])
 
 SAME_RULE = "Plain loop with that rule"
 SAME_FUNCTION = "Plain loop that calls the same function"
+NO_PLUGIN = "The engine without a plugin"
 # The name of a workload -> the plugin, its loops by their names, and the number of Pods.
 CASES: dict[str, tuple[type[Plugin], dict[str, Loop], int]] = {
     "Best fit as a `ScalarPlugin`": (ScalarBestFit, {SAME_RULE: python_loop, SAME_FUNCTION: calling_loop}, 300),
@@ -146,7 +147,7 @@ CASES: dict[str, tuple[type[Plugin], dict[str, Loop], int]] = {
 
 
 def seconds_per_pod(plugin: type[Plugin], loops: dict[str, Loop], pod_count: int, rounds: int) -> dict[str, list[float]]:
-    """Return each round's CPU seconds per Pod, for the "engine" and for each loop."""
+    """Return each round's CPU seconds per Pod, for the "engine", for one without the plugin, and for each loop."""
     draw = Random(1).randint
     sizes = [NODE_SIZES[number % len(NODE_SIZES)] for number in range(NODE_COUNT)]
     requests = [(100 * draw(1, 40), 128 * MEBIBYTE * draw(1, 64)) for _ in range(pod_count)]  # 2,560 shapes, so few results are shared
@@ -154,8 +155,8 @@ def seconds_per_pod(plugin: type[Plugin], loops: dict[str, Loop], pod_count: int
     pods = [builders.pod(f"pod-{number}", cpu=f"{cpu}m", memory=str(memory)) for number, (cpu, memory) in enumerate(requests)]
     chosen: list[int] = []  # the engine's node for each Pod, which the loop checks
 
-    def in_engine() -> float:
-        engine = SchedulingEngine(scheduler_plugins=[plugin])
+    def in_engine(*plugins: type[Plugin]) -> float:
+        engine = SchedulingEngine(scheduler_plugins=plugins)
         for node in nodes:
             engine.add_node(node)
         decisions, seconds = timed_call(partial(engine.schedule_all, pods))
@@ -165,14 +166,17 @@ def seconds_per_pod(plugin: type[Plugin], loops: dict[str, Loop], pod_count: int
     def in_loop(loop: Loop) -> float:
         return timed_call(partial(loop, sizes, requests, chosen))[1] / pod_count
 
-    return alternate({"engine": in_engine, **{peer: partial(in_loop, loop) for peer, loop in loops.items()}}, rounds)
+    in_loops = {peer: partial(in_loop, loop) for peer, loop in loops.items()}
+    # The loops check the nodes of the engine that has run last.
+    return alternate({NO_PLUGIN: in_engine, "engine": partial(in_engine, plugin), **in_loops}, rounds)
 
 
 def measure(rounds: int, scale: float = 1) -> Iterator[tuple[str, Seconds, str, Seconds]]:
     """Yield the workload of each row, the engine's times, the name of a loop, and its times."""
     for name, (plugin, loops, pod_count) in CASES.items():
         times = seconds_per_pod(plugin, loops, max(round(pod_count * scale), 1), rounds)
-        for peer in loops:
+        peers = [*loops, NO_PLUGIN] if plugin is NumpyBestFit else loops
+        for peer in peers:
             yield f"{name}: one Pod on {NODE_COUNT} nodes", times["engine"], peer, times[peer]
 
 

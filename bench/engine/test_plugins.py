@@ -8,7 +8,7 @@ from bench.engine import plugins
 
 def test_both_plugins_choose_as_their_loops():
     result = CliRunner().invoke(plugins.main, ["--rounds", "1", "--scale", "0.02"], catch_exceptions=False)
-    assert result.output.count("Best fit") == 3
+    assert result.output.count("Best fit") == 4
 
 
 @pytest.mark.parametrize("loop", [plugins.python_loop, plugins.calling_loop, plugins.numpy_loop])

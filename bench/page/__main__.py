@@ -25,7 +25,7 @@ from bench import shapes
 from bench.__main__ import median_runs, run_in_child
 from bench.cluster.inputs import owned_applications
 from bench.cluster.workloads import WORKLOADS
-from bench.engine import episodes, fair_share, large_replay, philly, plugins, real_scheduler, replay
+from bench.engine import episodes, fair_share, large_replay, philly, plugins, real_scheduler, replay, scores
 from bench.etcd import etcd_puts, job_queue, quorum, store
 from bench.figures import figure, markdown
 from bench.peers.control_plane import missing_binaries
@@ -111,6 +111,12 @@ def scheduling_rows(scale: float) -> Iterator[Row]:
 
     for workload, with_plugin, loop, in_loop in plugins.measure(SHORT_ROUNDS):
         yield compared(workload, with_plugin, loop, in_loop)
+
+
+def score_rows(scale: float) -> Iterator[Row]:
+    """Measure a replay with a user's score."""
+    for measured in scores.measure(SHORT_ROUNDS, min(scale, 1)):
+        yield compared(*measured)
 
 
 def testing_rows(scale: float) -> Iterator[Row]:
@@ -202,14 +208,14 @@ def conditions() -> str:
 
 
 @click.command()
-@click.argument("names", nargs=-1, type=click.Choice(["scheduling", "testing", "engine", "etcd"]))
+@click.argument("names", nargs=-1, type=click.Choice(["scheduling", "scores", "testing", "engine", "etcd"]))
 @click.option("--binaries", type=click.Path(exists=True), metavar="DIR", help="Look here, before PATH, for the real control plane.")
 @click.option("--openb", required=True, type=click.Path(exists=True, path_type=Path), help="The folder of the openb trace.")
 @click.option("--philly", "philly_trace", type=click.Path(exists=True, path_type=Path), help="The Philly trace, whose row needs it.")
 @click.option("--scale", type=click.FloatRange(0.02), default=1.0, help="Shrink the large workloads, to try the set-up.")
 @click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each table.")
 def main(names: tuple[str, ...], binaries: str | None, openb: Path, philly_trace: Path | None, scale: float, as_json: bool) -> None:
-    """Measure the named tables, or all four. It needs Go, and an idle machine.
+    """Measure the named tables, or all five. It needs Go, and an idle machine.
 
     Example: python -m bench page --binaries k8s/bin --openb traces/openb --philly traces/trace_job_Philly_SLO.csv
     """
@@ -219,6 +225,7 @@ def main(names: tuple[str, ...], binaries: str | None, openb: Path, philly_trace
         raise click.UsageError(f"needs {', '.join(missing)} on PATH or in --binaries (bench/README.md)")
     tables: dict[str, Callable[[float], Iterator[Row]]] = {
         "scheduling": scheduling_rows,
+        "scores": score_rows,
         "testing": testing_rows,
         "engine": partial(engine_rows, openb=openb, philly_trace=philly_trace),
         "etcd": etcd_rows,

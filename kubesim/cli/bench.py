@@ -225,7 +225,7 @@ def _measure(case: Any, workload: Any, given: dict[str, Any], scale: float, batc
         "scale": scale,
         "ignored_feature_gates": [gate for gate in workload.feature_gates if gate not in FEATURE_GATES],
         "problems": outcome.problems,
-        **(of_plugins if plugins or outcome.warnings else {}),
+        **(of_plugins if plugins or score or outcome.warnings else {}),
     }
 
 

@@ -9,6 +9,7 @@ NEED_A_TRACE = {"openb.py"}
 SMALLER = {
     "learn_placement.py": {"round_count": 2, "env_count": 4, "test_batches": 1},
     "tune_weights.py": {"candidate_count": 3, "training_count": 3, "test_count": 5},
+    "search_score.py": {"candidate_count": 2, "training_count": 2, "test_count": 3},
     "availability.py": {"seeds": 20},
     "checkpoints.py": {"work": 200 * 3600},
 }  # make soak and the test below run them in full

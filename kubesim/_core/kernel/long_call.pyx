@@ -191,7 +191,7 @@ cdef class Interrupts:
 
     cdef list calls  # the innermost last
     cdef object held, held_signal
-    cdef object stopped_kernel, cancel_timer  # what ``hold`` has to undo, or None
+    cdef object stopped_kernel, cancel_timer, stand_in  # what ``hold`` has to undo, or None
     cdef bint is_releasing
 
     def __init__(self):
@@ -265,6 +265,9 @@ cdef class Interrupts:
             self.stopped_kernel = call.kernel
             call.kernel.stop()
         if not (number == signal.SIGINT and call.kernel.is_running):  # a person can press Ctrl-C again, so a long event may finish
+            if type(present := signal.getsignal(number)) is not Handler:  # the handler has replaced itself, so it would miss the repeat
+                self.stand_in = Handler(present)
+                signal.signal(number, self.stand_in)
             self.cancel_timer = signal_later(number)
         return 0
 
@@ -275,13 +278,15 @@ cdef class Interrupts:
             try:
                 self.cancel_timer()
                 PyErr_CheckSignals()
+                if self.stand_in is not None and signal.getsignal(self.held_signal) is self.stand_in:
+                    signal.signal(self.held_signal, (<Handler> self.stand_in).original)
             except BaseException:  # from a handler that is already restored; the held exception came first
                 pass
             self.is_releasing = False
         if self.stopped_kernel is not None:
             self.stopped_kernel.stopped()  # clears the request to stop
         error = self.held
-        self.held = self.stopped_kernel = self.cancel_timer = None
+        self.held = self.stopped_kernel = self.cancel_timer = self.stand_in = None
         return error
 
 

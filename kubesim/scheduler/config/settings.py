@@ -75,7 +75,7 @@ def check_only_score(score: object, config: SchedulerConfig, plugins: Sequence[t
         each.name for profile in config.profiles for each in profile.plugins if each.name in profile.points.get("score", (each.name,))
     }
     others = [f"the plugin {plugin.name}" for plugin in plugins if "score" in plugin.extends and plugin.name in scoring_names]
-    others += [f"the extender {extender.url_prefix}" for extender in config.extenders if extender.prioritize_verb]
+    others += [f"the extender {extender.url}" for extender in config.extenders if extender.prioritize_verb]
     if others:
         raise ValueError(f"score replaces all other scores, so that of {others[0]} would have no effect; expected only one of them")
 
