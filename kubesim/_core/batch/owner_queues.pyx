@@ -33,8 +33,10 @@ cdef class OwnerQueues:
         self.first_slot_O = owner_J[jobs_by_slot].searchsorted(np.arange(owner_count + 1))
         level_K = np.empty(count, np.int64)  # ascending
         level_K[rank_J] = -priority_J
-        self.level_start_K = level_K.searchsorted(level_K, "left")
-        self.level_end_K = level_K.searchsorted(level_K, "right")
+        starts = np.flatnonzero(np.diff(level_K, prepend=level_K[0] - 1))
+        lengths = np.diff(starts, append=count)
+        self.level_start_K = starts.repeat(lengths)
+        self.level_end_K = (starts + lengths).repeat(lengths)
         allocate_bits(&self.members, count)
         self.member_count_O, self.waiting, self.position_O = np.zeros((3, owner_count), np.int32)
 

@@ -12,6 +12,7 @@ from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
 cdef struct Track:  # the expected changes of one node's free resources
     int64_t *changes    # sorted by time; each entry is a time, followed by the C amounts that become free then
     Py_ssize_t count, capacity  # the number of entries in ``changes``: used and allocated
+    Py_ssize_t last_index       # of the entry that was last added to; only a hint
     int64_t first_ns    # the start of its first reservation, or ENDLESS
     int64_t last_ns     # the start of its last reservation, or 0
     bint is_changed     # it is in the linked list that begins at ``Timeline.changed_row``

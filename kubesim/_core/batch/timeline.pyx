@@ -437,9 +437,11 @@ cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_
     """Add ``sign * vector`` to a track's change at ``time_ns``. A change whose amounts all become zero is removed."""
     if time_ns >= ENDLESS:
         return 0
-    cdef Py_ssize_t index = first_change_from(track, time_ns, width)
-    if index == track.count or change_time(track, index, width) != time_ns:
-        insert_empty_change(track, index, time_ns, width + 1)
+    cdef Py_ssize_t index = track.last_index  # the Pods of a gang come one after another, and end together
+    if index >= track.count or change_time(track, index, width) != time_ns:
+        index = track.last_index = first_change_from(track, time_ns, width)
+        if index == track.count or change_time(track, index, width) != time_ns:
+            insert_empty_change(track, index, time_ns, width + 1)
     cdef int64_t *amounts = change_amounts(track, index, width)
     cdef Py_ssize_t column
     add_scaled(amounts, vector, sign, width)

@@ -108,8 +108,9 @@ class NodeCapacity:
         if SHARE_RESOURCE in self._resource_names or has_several_masks:
             return False
         # If a node holds as many of the largest Pod as of the smallest, it holds that many of any mix.
-        most_N = pod_counts(self.size_NC, request_PR.min(axis=0))
-        fewest_N = pod_counts(self.size_NC, request_PR.max(axis=0))
+        request_RP = np.ascontiguousarray(request_PR.T)  # numpy reduces long rows many times as fast as long columns
+        most_N = pod_counts(self.size_NC, request_RP.min(axis=1))
+        fewest_N = pod_counts(self.size_NC, request_RP.max(axis=1))
         if not np.array_equal(most_N, fewest_N):
             return False
         self.size_NC = np.array([[most_N.sum()]], np.int64)
