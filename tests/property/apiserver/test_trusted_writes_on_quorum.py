@@ -44,7 +44,10 @@ def run(seed, debug):
         process.server.fields.is_on = seed % 3 == 0  # as behind a server
     writes = CheckedWrites(cluster.parts.store)
     changes = []
-    cluster.apply(start(rng))
+    objects = start(rng)
+    # Here each write takes time, so the workloads' Pods could use up a quota before the bare Pod is created.
+    cluster.apply([each for each in objects if "template" not in each["spec"]])
+    cluster.apply([each for each in objects if "template" in each["spec"]])
     routes = cluster.run_for("1s").write_routes()  # a restarted apiserver counts from 0
     faults = [*FAULTS.values(), rng.choice(OTHER_FAULTS)]
     for number, fault in enumerate(rng.sample(faults, len(faults))):
