@@ -80,36 +80,45 @@ def raise_held():
 
 
 cdef class Postponement:
-    """A call raises the collector's thresholds unless another has, and restores them at its end.
+    """The first call to begin raises the collector's thresholds, and the last call of its thread to end restores them.
 
     A program may abandon a thread whose call never ends, as after a timeout. So outside the main thread, the postponement also ends as
     soon as another thread allocates enough to start a collection.
     """
 
-    cdef LongCall owner            # the call that has raised the thresholds; None unless they are raised
-    cdef object side_thread        # the owner's thread, or None for the main thread
+    cdef list calls                # the open calls of ``thread``; empty unless the thresholds are raised
+    cdef object thread
+    cdef bint yields_to_threads    # whether that is not the main thread
     cdef bint has_callback         # whether ``on_collection`` is in ``gc.callbacks``
     cdef tuple saved, raised       # the thresholds
     cdef bint has_begun_huge_arenas
-    cdef Py_ssize_t young_count    # the collector's count of young collections when the owner began
+    cdef Py_ssize_t young_count    # the collector's count of young collections when the first call began
     cdef Py_ssize_t skipped_count  # young collections during calls since the last ``catch_up``
     cdef Py_ssize_t deferred_count  # earlier ones, for which ``catch_up`` has not collected yet
     cdef Py_ssize_t older_count    # the collector's count of collections of generation 1 when ``catch_up`` last collected
     cdef int deferrals_left
     cdef bint had_survivors        # in the last collection of ``catch_up``
 
+    def __init__(self):
+        self.calls = []
+
     cdef int begin(self, LongCall call) except -1:
-        if self.owner is not None or not gc.isenabled() or (saved := gc.get_threshold()) not in DEFAULT_THRESHOLDS:
-            return 0
-        cdef bint is_main = _thread.get_ident() == threading.main_thread().ident  # first, since a handler may raise in this Python code
-        if self.owner is not None:  # another thread has come in between
-            return 0
-        young, older, oldest = saved
-        self.raised = (POSTPONED_OBJECTS_MAX, older, oldest) if call.kind is IMPORT else (young, POSTPONED_OBJECTS_MAX // young, oldest)
-        self.owner = call
-        self.saved = saved
+        if not self.calls and gc.isenabled() and gc.get_threshold() in DEFAULT_THRESHOLDS:
+            is_main = _thread.get_ident() == threading.main_thread().ident
+            if not self.calls:  # that line runs Python code, in which another thread may have come first
+                self.raise_thresholds(call.kind is IMPORT, is_main)
+                self.calls.append(call)
+        elif self.calls and self.thread == _thread.get_ident():
+            self.calls.append(call)
+        return 0
+
+    cdef int raise_thresholds(self, bint is_import, bint is_main) except -1:
+        self.saved = gc.get_threshold()
+        young, older, oldest = self.saved
+        self.raised = (POSTPONED_OBJECTS_MAX, older, oldest) if is_import else (young, POSTPONED_OBJECTS_MAX // young, oldest)
         self.young_count = gc.get_count()[1]
-        self.side_thread = None if is_main else _thread.get_ident()
+        self.thread = _thread.get_ident()
+        self.yields_to_threads = not is_main
         gc.set_threshold(*self.raised)
         self.has_begun_huge_arenas = begin_huge_arenas()
         if not is_main and not self.has_callback:
@@ -118,16 +127,18 @@ cdef class Postponement:
         return 0
 
     cdef int end(self, LongCall call) except -1:
-        if self.owner is call:
-            self.restore(promotes_all=call.kind is IMPORT)
-        if self.has_callback and self.owner is None:
+        if call in self.calls:
+            self.calls.remove(call)
+            if not self.calls:
+                self.restore(promotes_all=call.kind is IMPORT)
+        if self.has_callback and not self.calls:  # ``on_collection`` cannot remove itself while the collector goes through that list
             self.has_callback = False
-            if on_collection in gc.callbacks:  # the application may have cleared the list
+            if on_collection in gc.callbacks:  # the application may have cleared it
                 gc.callbacks.remove(on_collection)
         return 0
 
     cdef int restore(self, bint promotes_all) except -1:
-        self.owner = None
+        self.calls.clear()
         # The collector resets its count of young collections at the raised threshold, hence the modulo.
         self.skipped_count += (gc.get_count()[1] - self.young_count) % self.raised[1]
         if gc.get_threshold() == self.raised:  # unless the application has changed them
@@ -170,7 +181,7 @@ cdef class Postponement:
 
 def on_collection(phase, info):
     """The collector calls this in the thread that has started a collection."""
-    if postponement.owner is not None and postponement.side_thread not in (None, _thread.get_ident()):
+    if postponement.calls and postponement.yields_to_threads and postponement.thread != _thread.get_ident():
         postponement.restore(promotes_all=False)
 
 
