@@ -42,6 +42,8 @@ CORE_PROPERTIES = (
     "tests/property/test_score_function.py",
     "tests/property/test_queue_guarantees.py",
     "tests/property/studies/test_queue_indexes.py",
+    "tests/property/studies/test_fair_share.py",
+    "tests/property/studies/test_rank_keys.py",
     "tests/property/studies/test_tiny_replays.py",
     "tests/property/clusters/test_tiny_clusters.py",
     "tests/property/test_quorum_machine.py",

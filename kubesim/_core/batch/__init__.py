@@ -14,8 +14,8 @@ The suffix of an array names its axes: J jobs, P Pods, N nodes, R resources, and
 changes them. It asks a ``Strategy`` what to do next, and carries that out. Wherever the Pods of a gang differ in size, packing.pxi finds
 their nodes.
 
-An ``Order`` yields the waiting jobs to the strategy; order.pyx lists the kinds. ``Ranking`` calls a user's rank function, and ``FairShares``
-keeps the keys of "drf" and "fairshare".
+An ``Order`` yields the waiting jobs to the strategy; order.pyx lists the kinds. ``Ranking`` calls a user's rank function, and
+``FairShares`` keeps the keys of "drf" and "fairshare".
 
 Indexes spare a decision most nodes: ``TimelineSearch`` stands in for the searches of ``Timeline``, and ``SparsePlan`` for ``Plan``.
 ``LastingMisfits`` spares that plan most waiting jobs. They serve both loops of a replay. The *plain search* without them is their reference

@@ -1,7 +1,7 @@
 """``ShareOrder``: yield the jobs of a batch queue by priority, by the fair shares of their owners, and by arrival.
 
-The jobs are in the tree of an ``IndexedOrder``, whose *ranks* are by priority and arrival. There each *lane*, the jobs of one owner in one
-partition of the nodes, has a subtree. Within a lane the ranks are the order, so a new share moves no job in the tree.
+The jobs are in the tree of an ``IndexedOrder``, whose *ranks* are by priority and arrival. There each *lane*, which is some similar jobs of
+one owner, has a subtree. Within a lane the ranks are the order, so a new share moves no job in the tree.
 
 Each lane, and each subtree above the lanes, has a *bound*: a key that none of its visible members precedes. A search skips the subtrees
 whose bound is behind the best job so far, or that the filter rules out. So it visits a few of many owners.
@@ -16,6 +16,7 @@ yielded before the next. Array suffixes: J jobs, O owners, T subtrees, Q members
 cimport cython
 from cpython.mem cimport PyMem_Free
 from libc.float cimport FLT_EPSILON, FLT_MAX, FLT_MIN
+from libc.math cimport exp
 from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t
 from libc.stdlib cimport qsort
 
@@ -25,13 +26,14 @@ from kubesim._core.batch.job_filter cimport PASSES, TOO_LARGE, passes_all
 from kubesim._core.batch.memory cimport reallocate, zeroed
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.owner_queues cimport TIED_AFTER, TIED_BEFORE, TIED_NEVER, OwnerQueues, Tie
-from kubesim._core.batch.shares cimport Account, FairShares
+from kubesim._core.batch.shares cimport EXPONENT_MAX, Account, FairShares
 from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.steps cimport Fifo, is_empty, pop, push
 
 import numpy as np
 
 cdef double ROUNDING_MARGIN = 1e-9  # far more than the relative error of an inflated share
+cdef double LASTING_SHARE_MIN = FLT_MIN * exp(EXPONENT_MAX)  # an inflated share above this keeps all its digits in a float32
 
 
 cdef struct Key:  # the higher priority goes first, and then the lower value of each other field in turn
@@ -346,15 +348,23 @@ cdef inline bint precedes(const Key *first, const Key *second) noexcept nogil:
 cdef inline void widen(Key *bound, const Key *other) noexcept:
     """Make a bound hold for the jobs of another one too.
 
-    Two shares of usage may round to a tie, now or later. So the last two fields are lowered whichever bound has the lower usage.
+    Two shares of usage may round to a tie, now or later. Unless that is ruled out, the last two fields are the lower of both bounds.
     """
-    if other.priority > bound.priority:
+    if other.priority != bound.priority:
+        if other.priority > bound.priority:
+            bound[0] = other[0]
+    elif can_never_tie(other.used_share, bound.used_share):
         bound[0] = other[0]
-    elif other.priority == bound.priority:
+    elif not can_never_tie(bound.used_share, other.used_share):
         bound.used_share = min(bound.used_share, other.used_share)
         if other.held_share < bound.held_share or (other.held_share == bound.held_share and other.rank < bound.rank):
             bound.held_share = other.held_share
             bound.rank = other.rank
+
+
+cdef inline bint can_never_tie(double low, double high) noexcept:
+    """Return whether the first of two inflated shares rounds to less than the second, until the inflation begins again."""
+    return high > low * (1.0 + 4 * FLT_EPSILON) and high > LASTING_SHARE_MIN and low < FLT_MAX / 2
 
 
 cdef int compare_keys(const void *first, const void *second) noexcept nogil:

@@ -5,6 +5,9 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 from kubesim._core.batch.holdings cimport Holdings
 from kubesim._core.replay.steps cimport Fifo
 
+cdef enum:
+    EXPONENT_MAX = 50  # the inflation begins again at 1 once it exceeds e to this power; shrinks to 1
+
 
 cdef struct Account:
     double weight

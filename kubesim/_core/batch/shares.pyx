@@ -23,9 +23,6 @@ from kubesim._core.replay.steps cimport is_empty, pop, push
 
 import numpy as np
 
-cdef enum:
-    EXPONENT_MAX = 300  # the inflation begins again at 1 once it exceeds e to this power, long before it overflows; shrinks to 1
-
 
 cdef struct Decay:  # what becomes of usage over a span of time
     double kept     # the part of the earlier usage that still counts

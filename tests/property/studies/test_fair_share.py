@@ -9,12 +9,14 @@ as long as both runs agree, the table is its own run's too.
 
 from math import inf, log
 from random import Random
+from unittest.mock import patch
 
 import numpy as np
 import pytest
 
 import kubesim
 from kubesim import BatchQueue
+from kubesim.studies.replay.batch import ordering
 from tests.property.seeded import Counterexample, for_seeds
 from tests.property.studies import replay_cases
 from tests.property.studies import test_queue_shortcuts as pools
@@ -120,7 +122,9 @@ def draw_long_case(rng):
 
 
 def check_against_function(case, play=kubesim.replay):
-    found = unless_refused(play, case.jobs, case.nodes, **case.options)
+    # Beyond this many owners, the queue keeps each one's jobs apart by size.
+    with patch.object(ordering, "LARGE_OWNERS_MAX", Random(str(case)).choice([0, 2, 32])):
+        found = unless_refused(play, case.jobs, case.nodes, **case.options)
     if found is None:
         return
     expected = play(case.jobs, case.nodes, **case.options | {"queue": as_function(case.options["queue"], Usage(found))})

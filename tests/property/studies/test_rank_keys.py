@@ -84,7 +84,7 @@ def check(seed, job_count):
     queue = BatchQueue(
         rank=draw_rank(rng), **rng.choice([{}, {"blocking": False}, {"backfill": True}, {"blocking": False, "suspend": True}])
     )
-    options = pools.draw_options(numbers, queue)
+    options = pools.draw_options(numbers)
 
     found = replayed(jobs, nodes, queue, options)
     with patch.object(ordering, "LazyOrder", lambda sorted_order, build_index: sorted_order):

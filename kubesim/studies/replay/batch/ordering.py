@@ -28,6 +28,8 @@ from kubesim.workload.traces.trace import NEVER, Trace
 
 CODE_BITS = 63  # of a non-negative int64
 QUANTILE_BITS_MAX = 9
+SIZE_CLASS_BITS = 6
+LARGE_OWNERS_MAX = 32  # see ``_lanes``
 
 
 def is_strict(queue: BatchQueue) -> bool:
@@ -47,7 +49,10 @@ def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, n
     job_filter, size_JX = _job_filter(trace, queue, nodes, quota)
 
     def build_index(rank_J: Ints) -> IndexedOrder:
-        return _index(job_filter, rank_J, _groups(trace, queue, nodes, by_owner=quota is not None), size_JX)
+        group_J = _partitions(trace, queue, nodes)
+        if quota is not None:
+            group_J = (group_J << len(trace.owners).bit_length()) | trace.owner_J
+        return _index(job_filter, rank_J, group_J, *_z_order(size_JX, bits_max=CODE_BITS - _bit_length(group_J)))
 
     lists_all_for_autoscaler = player.autoscaler is not None and not is_strict(queue)
     visits_all_jobs = queue.suspend or queue.backfill == CONSERVATIVE or lists_all_for_autoscaler
@@ -62,8 +67,24 @@ def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, n
 def share_order(columns: JobColumns, queue: BatchQueue, shares: FairShares, nodes: QueueNodes, quota: Quota | None) -> Order:
     """Return the order of jobs that wait by the fair shares of their owners."""
     job_filter, size_JX = _job_filter(columns.trace, queue, nodes, quota)
-    lane_J = _groups(columns.trace, queue, nodes, by_owner=True)
-    return ShareOrder(_index(job_filter, fifo_positions(columns), lane_J, size_JX), lane_J, columns.priority_J, shares)
+    trace = columns.trace
+    partition_J = _partitions(trace, queue, nodes)
+    lane_bits = _bit_length(partition_J) + SIZE_CLASS_BITS + 1 + len(trace.owners).bit_length()
+    key_J, key_bits = _z_order(size_JX, bits_max=CODE_BITS - lane_bits)
+    lane_J = _lanes(trace, partition_J, size_class_J=key_J >> max(key_bits - SIZE_CLASS_BITS, 0))
+    return ShareOrder(_index(job_filter, fifo_positions(columns), lane_J, key_J, key_bits), lane_J, columns.priority_J, shares)
+
+
+def _lanes(trace: Trace, partition_J: Ints, size_class_J: Ints) -> Ints:
+    """Return a number for each job that sorts by partition, by the class of its size, and by owner.
+
+    With the class first, the filter rules out the jobs of many owners at once. But each new share costs a step for each lane of its owner.
+    So the owners with the most jobs, whose shares change most often, have one lane for all sizes.
+    """
+    position_J = np.argsort(-np.bincount(trace.owner_J), kind="stable").argsort()[trace.owner_J]  # 0 for the owner with the most jobs
+    class_J = np.where(position_J < LARGE_OWNERS_MAX, 0, size_class_J | 1 << SIZE_CLASS_BITS)
+    group_J = (partition_J << SIZE_CLASS_BITS + 1) | class_J
+    return np.asarray((group_J << len(trace.owners).bit_length()) | position_J)
 
 
 def _skips_by_size(queue: BatchQueue) -> bool:
@@ -76,21 +97,18 @@ def _job_filter(trace: Trace, queue: BatchQueue, nodes: QueueNodes, quota: Quota
     return JobFilter(size_JX, None if queue.suspend else quota, nodes.node_resources, nodes.timeline), size_JX
 
 
-def _groups(trace: Trace, queue: BatchQueue, nodes: QueueNodes, by_owner: bool) -> Ints:
-    """Return a number for each job that sorts by partition, and then perhaps by owner."""
-    group_J: Ints = nodes.capacity.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
-    if not by_owner:
-        return group_J
-    # A search can rarely rule out an owner with many jobs. Side by side, such owners make it enter fewer subtrees.
-    position_O = np.bincount(trace.owner_J).argsort(kind="stable").argsort()
-    return np.asarray((group_J << len(trace.owners).bit_length()) | position_O[trace.owner_J])
+def _partitions(trace: Trace, queue: BatchQueue, nodes: QueueNodes) -> Ints:
+    """Return each job's partition, or 0 if the queue does not skip jobs by their size."""
+    return nodes.capacity.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
 
 
-def _index(job_filter: JobFilter, rank_J: Ints, group_J: Ints, size_JX: Ints) -> IndexedOrder:
-    """Return an index of the jobs by group and then by size, which can skip whole ranges of jobs that cannot start."""
-    # The run time is left out. Among jobs with similar requests, its minimum alone shows whether one is short enough.
-    key_J, key_bits = _z_order(size_JX[:, RUN_TIME_NS + 1 :], bits_max=CODE_BITS - int(group_J.max()).bit_length())
+def _index(job_filter: JobFilter, rank_J: Ints, group_J: Ints, key_J: Ints, key_bits: int) -> IndexedOrder:
+    """Return an index of the jobs by group and then by ``_z_order``, which can skip whole ranges of jobs that cannot start."""
     return IndexedOrder(job_filter, rank_J, (group_J << key_bits) | key_J, group_shift=key_bits)
+
+
+def _bit_length(values: Ints) -> int:
+    return int(values.max()).bit_length()
 
 
 def _no_sizes(trace: Trace) -> Ints:
@@ -117,7 +135,8 @@ def _z_order(size_JX: Ints, bits_max: int) -> tuple[Ints, int]:
     Each value is replaced by its quantile within its column, as a small integer. The key interleaves the bits of these integers, with the
     most significant first.
     """
-    varied = [column_J for column_J in size_JX.T if np.count_nonzero(column_J != column_J[0])]
+    # The run time is left out. Among jobs with similar requests, its minimum alone shows whether one is short enough.
+    varied = [column_J for column_J in size_JX.T[RUN_TIME_NS + 1 :] if np.count_nonzero(column_J != column_J[0])]
     key_J = np.zeros(len(size_JX), np.int64)
     if not varied:
         return key_J, 0
