@@ -55,6 +55,12 @@ def test_a_gang_whose_largest_pod_fits_nowhere_blocks_nothing(replay, queue):
     assert starts(replay(jobs + STREAM, [3, 3], queue=queue))["wide"] == 100
 
 
+def test_a_gang_that_arrives_while_a_node_is_closed_blocks_only_until_it_proves_too_large(replay):
+    jobs = [job("long", 0, 500, cpu=1), job("gang", 10, 100, cpu=17, split_over_nodes=2), job("small", 12, 100, cpu=1)]
+    cordon = {"fault": "cordon-node", "node": "n0", "at": "5s", "duration": "10s"}
+    assert starts(replay(jobs, [8, 8], queue="fifo", faults=[cordon])) == {"long": 0, "gang": None, "small": 15}
+
+
 def test_a_reservation_holds_exactly_the_pods_of_a_gang(replay):
     """From 200 on, the gang takes 4 and 3 of the 8 cores. One long job fits beside it, and another does not."""
     jobs = [job("first", 0, 100, 3, "n1"), job("second", 1, 100, 3, "n1"), job("gang", 2, 100, cpu=7, split_over_nodes=2)]

@@ -88,6 +88,7 @@ class Stalls:
         # Given the arguments of ``on_blocked``, whether a scheduler plugin waits for a time or for a sample of the usage.
         self.awaits_plugin: Callable[[int, bool], bool] = lambda unit, is_submitted: False
         self._parked: dict[int, Parked] = {}
+        self._doubtful_gangs: set[int] = set()  # gangs of unequal Pods that are too large, and keep their place for more nodes
         self._wait: Wait | None = None
         self._renewal_count = 0  # how often a start has renewed the wait since ``_job_counts`` or the nodes last changed
         self._futile_count = 0  # the give-ups in a row of units that had not advanced, since ``_job_counts`` last changed
@@ -106,6 +107,8 @@ class Stalls:
         outlook = self._outlook(unit, self._nodes.capacity.size_NC)
         if outlook.is_hopeless:  # otherwise the unit stays in the queue, and waits for more nodes
             self._set_aside(unit, parks=outlook.new > 0, is_hopeless=True)
+        elif outlook.needed > 1 and self._nodes.has_unequal_pods_J[self._player.trace.job_P[unit]]:
+            self._doubtful_gangs.add(unit)
 
     def on_blocked(self, unit: int, is_submitted: bool) -> None:
         """Handle the first unit that could not start, while no running unit will end: wait for a while, and then park it or give up.
@@ -144,6 +147,15 @@ class Stalls:
                 del self._parked[unit]
                 self._dispatcher.unpark(unit)
                 self._wait = None
+        self._settle_doubtful_gangs()
+
+    def _settle_doubtful_gangs(self) -> None:
+        """Park the gangs that are still too large once no more nodes can come. Their outlook has counted only their smallest Pod."""
+        for unit in sorted(self._doubtful_gangs):
+            if self._nodes.node_resources.fits_empty(unit):
+                self._doubtful_gangs.remove(unit)
+            elif self._outlook(unit, self._nodes.capacity.size_NC).is_hopeless:
+                self._set_aside(unit, parks=True, is_hopeless=True)
 
     def warnings(self) -> Iterator[str]:
         """Yield a warning about the jobs that are still parked."""
@@ -226,6 +238,7 @@ class Stalls:
     def _set_aside(self, unit: int, parks: bool, is_hopeless: bool) -> None:
         """Stop waiting for a unit: park it if ``parks`` is true, and otherwise give it up."""
         nodes = self._nodes
+        self._doubtful_gangs.discard(unit)
         is_too_large = not nodes.node_resources.fits_empty(unit)
         if parks:
             self._parked[unit] = Parked(is_too_large, is_hopeless)
