@@ -15,6 +15,7 @@ queues/cases.py draws a case, and queues/checker.py checks it. A failure shows t
 """
 
 from collections import Counter
+from typing import NamedTuple
 
 import pytest
 
@@ -26,15 +27,37 @@ from tests.property.seeded import Counterexample, for_seeds
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*no duration")
 CLUSTER_FEATURES = ("outage", "deployment")  # these need a cluster, and so take ten times as long
-# A *theme* has the features and the queue that a rare case needs together.
+
+
+class Theme(NamedTuple):
+    """The features and the queue that a rare case needs together."""
+
+    features: list[str]
+    queue: str | None
+    showing_seed: int  # its case breaks a claim unless the queue has the rule that the theme is named for
+
+    def draw(self, seed):
+        return draw_case(seed, always=self.features, never=CLUSTER_FEATURES, queue=self.queue)
+
+
 THEMES = {
-    "unequal-reserved": (["unequal"], "conservative"),
-    "unequal-suspended": (["unequal", "indexed"], "srtf"),
-    "unequal-preempting": (["unequal", "priorities"], None),
-    "reserved-quota": (["quotas"], "backfill"),
-    "reserved-quotas": (["quotas"], "conservative"),
-    "kept-out": (["endless"], "backfill"),
-    "left-room": (["selectors"], "srtf"),
+    "a reservation holds the quota": Theme(["quotas", "crowded"], "backfill", 59),
+    "an overtaken job keeps its reservation": Theme(["quotas", "crowded"], "conservative", 3),
+    "borrowers leave every reservation": Theme(["quotas", "borrowing", "crowded"], "conservative", 205),
+    "a job that is kept out reserves nothing": Theme(["endless", "crowded"], "backfill", 7),
+    "left room is used": Theme(["selectors"], "srtf", 10),
+    "a gang may be too large for its largest Pod": Theme(["unequal"], "fifo", 10),
+    "a reservation is packed": Theme(["unequal"], "conservative", 6),
+    "a gang starts on packed nodes": Theme(["unequal"], "conservative", 70),
+    "a suspending plan is packed": Theme(["unequal"], "srtf", 4),
+    "a gang preempts only if it fits anyhow": Theme(["unequal", "priorities"], "fifo", 594),
+}
+CLUSTER_THEMES = {
+    "a job preempts a Deployment": Theme(["deployment"], None, 0),
+    "the queue outlives a crash": Theme(["outage"], None, 0),
+    "the queue reads the nodes after an outage": Theme(["outage"], None, 2),
+    "the queue waits for the scheduler": Theme(["outage"], None, 10),
+    "a gang is too large for the returned nodes": Theme(["outage", "unequal"], "fifo", 12),
 }
 
 
@@ -69,17 +92,22 @@ def test_a_queue_keeps_its_guarantees_in_a_cluster(feature, seed):
     check_case(draw_case(seed, always=[feature]))
 
 
-@pytest.mark.parametrize("theme", THEMES)
-@for_seeds(20)
-def test_a_queue_keeps_its_guarantees_in_rare_cases(theme, seed):
-    features, queue = THEMES[theme]
-    check_case(draw_case(seed, always=features, never=CLUSTER_FEATURES, queue=queue))
+@pytest.mark.parametrize("name", THEMES)
+@for_seeds(10)
+def test_a_queue_keeps_its_guarantees_in_rare_cases(name, seed):
+    check_case(THEMES[name].draw(seed))
+
+
+@pytest.mark.parametrize("name", THEMES | CLUSTER_THEMES)
+def test_the_case_that_shows_a_rule(name):
+    theme = (THEMES | CLUSTER_THEMES)[name]
+    check_case(theme.draw(theme.showing_seed))
 
 
 def test_the_cases_reach_each_check():
     counts = Counter()
-    for seed in range(25):
-        case = draw_case(seed, always=["quotas"], never=CHANCES, queue="conservative")
+    for theme in THEMES.values():
+        case = theme.draw(theme.showing_seed)
         counts += check(case, case.replay())
     assert counts.keys() == {"with a waiting job", "with an overtaken job", "with a claim on a quota that is taken", "with a promise"}
 

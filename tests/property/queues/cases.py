@@ -2,6 +2,8 @@
 
 A *feature* is something that only some cases have, such as quotas. Amounts often lie at a limit: a Pod asks for one less than a node has,
 as much, or one more, and likewise a job for its quota, and for the time until another job ends.
+
+After a change to the draws, find a new ``showing_seed`` for each theme of test_queue_guarantees.py.
 """
 
 import random
@@ -13,6 +15,7 @@ from kubesim.testing import builders
 
 QUEUES = ("backfill", "backfill", "conservative", "conservative", "fifo", "sjf", "srtf", "srtf", "las", "drf", "fairshare")
 CHANCES = {
+    "crowded": 0.3,  # many jobs meet on one or two nodes, and most of them are small
     "unequal": 0.4,
     "shares": 0.2,
     "selectors": 0.3,
@@ -20,6 +23,7 @@ CHANCES = {
     "independent": 0.2,
     "endless": 0.15,
     "quotas": 0.4,
+    "borrowing": 0.3,  # if there are quotas
     "priorities": 0.2,
     "indexed": 0.15,
     "filter": 0.08,
@@ -63,12 +67,12 @@ def draw_case(seed, always=(), never=(), queue=None):
     features = features - set(never) | set(always)
     nodes = draw_nodes(rng, features)
     jobs = []
-    for _ in range(rng.randint(4, 10)):
+    for _ in range(rng.randint(8, 12) if "crowded" in features else rng.randint(4, 10)):
         jobs.append(draw_job(rng, features, nodes, jobs))
     options = {"queue": queue or rng.choice(QUEUES), "seed": seed}
     if "quotas" in features:
         options["quotas"] = draw_quotas(rng, jobs)
-        options["borrowing"] = rng.random() < 0.3
+        options["borrowing"] = "borrowing" in features
     if "filter" in features:
         options["scheduler_plugins"] = [Anywhere]
     if faults := draw_faults(rng, features, nodes, jobs):
@@ -85,13 +89,14 @@ def near(rng, limit):
 def draw_nodes(rng, features):
     gpu_counts = (0, 1, 2, 2) if "shares" in features else rng.choice([(0,), (2, 3, 4), (4,)])
     kinds = [{"cpu": rng.choice([4, 6, 8]), "memory_gib": rng.choice([8, 16]), "gpu": rng.choice(gpu_counts)} for _ in range(2)]
-    return [{"name": f"n{row}", "labels": f"pool={rng.choice('ab')}", **rng.choice(kinds)} for row in range(rng.randint(1, 4))]
+    count = rng.randint(1, 2 if "crowded" in features else 4)
+    return [{"name": f"n{row}", "labels": f"pool={rng.choice('ab')}", **rng.choice(kinds)} for row in range(count)]
 
 
 def draw_job(rng, features, nodes, earlier_jobs):
     job = {"name": f"j{len(earlier_jobs)}", "owner": rng.choice(OWNERS)}
     job |= draw_times(rng, features, earlier_jobs)
-    job |= draw_requests(rng, features, rng.choice(nodes))
+    job |= draw_requests(rng, features, nodes)
     if "selectors" in features and rng.random() < 0.4:
         job["node_selector"] = rng.choice(nodes)["labels"]
     if "priorities" in features or "deployment" in features:
@@ -100,7 +105,8 @@ def draw_job(rng, features, nodes, earlier_jobs):
 
 
 def draw_times(rng, features, earlier_jobs):
-    arrival = earlier_jobs[-1]["arrival"] + rng.choice([0, 0, 1, 10, 50, 200]) if earlier_jobs else 0
+    gaps = [0, 1, 10] if "crowded" in features else [0, 0, 1, 10, 50, 200]
+    arrival = earlier_jobs[-1]["arrival"] + rng.choice(gaps) if earlier_jobs else 0
     duration = rng.choice([50, 100, 200, 300, 500, 1000])
     ends = [job["arrival"] + job["duration"] for job in earlier_jobs if job["duration"] and job["arrival"] + job["duration"] > arrival]
     if ends and rng.random() < 0.3:  # a reservation may begin there
@@ -113,16 +119,22 @@ def draw_times(rng, features, earlier_jobs):
     return times
 
 
-def draw_requests(rng, features, node):
+def draw_requests(rng, features, nodes):
     """Return a job's total requests, which its Pods share."""
+    node = rng.choice(nodes)
     pod_count = rng.choice([1, 1, 2, 2, 3, 4])
     cpu = near(rng, node["cpu"] // rng.choice([1, 2, 2, 3, 4]))
+    if "crowded" in features and rng.random() < 0.7:
+        pod_count = 1
+        cpu = rng.choice([1, 1, 2, cpu])
     memory_gib = rng.choice([1, 1, 1, near(rng, node["memory_gib"] // 2)])
     gpu = rng.choice([0, 0, 1, 1, near(rng, node["gpu"])]) if node["gpu"] else 0
     totals = {"cpu": cpu * pod_count, "memory_gib": memory_gib * pod_count, "gpu": gpu * pod_count, "split_over_nodes": pod_count}
     if "unequal" in features and pod_count > 1 and rng.random() < 0.7:
         for resource in rng.choice([["cpu"], ["gpu"], ["cpu", "gpu"]]) if gpu else ["cpu"]:
             totals[resource] += rng.randrange(1, pod_count)
+        if rng.random() < 0.25:  # at the limit of the whole cluster, it matters most which Pod goes where
+            totals["cpu"] = max(near(rng, sum(each["cpu"] for each in nodes)), pod_count)
     elif "shares" in features and pod_count == 1 and rng.random() < 0.7:
         totals["gpu"] = rng.choice([0.25, 0.499, 0.5, 0.501, 0.75])
     elif "independent" in features and rng.random() < 0.5:
