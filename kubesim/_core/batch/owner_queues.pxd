@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, int64_t
 
 from kubesim._core.batch.bit_set cimport BitSet
 
-cdef enum Tie:  # whether another owner's share equals that of an owner whose share rises past it
+cpdef enum:  # whether another owner's share equals that of an owner whose share rises past it
     TIED_BEFORE
     TIED_NEVER
     TIED_AFTER
@@ -22,6 +22,6 @@ cdef class OwnerQueues:
     cdef int32_t[::1] waiting, position_O      # the owners with a member, in no order, and the index of each in that array
     cdef Py_ssize_t waiting_count
 
-    cdef void add(self, Py_ssize_t job) noexcept
-    cdef void remove(self, Py_ssize_t job) noexcept
-    cdef bint swaps_jobs(self, Py_ssize_t owner, Py_ssize_t other, Tie tie) noexcept
+    cpdef void add(self, Py_ssize_t job) noexcept
+    cpdef void remove(self, Py_ssize_t job) noexcept
+    cpdef bint swaps_jobs(self, Py_ssize_t owner, Py_ssize_t other, int tie) noexcept

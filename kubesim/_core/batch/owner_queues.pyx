@@ -43,7 +43,7 @@ cdef class OwnerQueues:
     def __dealloc__(self):
         PyMem_Free(self.members.words)
 
-    cdef void add(self, Py_ssize_t job) noexcept:
+    cpdef void add(self, Py_ssize_t job) noexcept:
         cdef Py_ssize_t owner = self.owner_J[job]
         set_member(&self.members, self.slot_J[job], True)
         self.member_count_O[owner] += 1
@@ -52,7 +52,7 @@ cdef class OwnerQueues:
             self.position_O[owner] = self.waiting_count
             self.waiting_count += 1
 
-    cdef void remove(self, Py_ssize_t job) noexcept:
+    cpdef void remove(self, Py_ssize_t job) noexcept:
         cdef Py_ssize_t last, owner = self.owner_J[job]
         set_member(&self.members, self.slot_J[job], False)
         self.member_count_O[owner] -= 1
@@ -62,7 +62,7 @@ cdef class OwnerQueues:
             self.waiting[self.position_O[owner]] = last
             self.position_O[last] = self.position_O[owner]
 
-    cdef bint swaps_jobs(self, Py_ssize_t owner, Py_ssize_t other, Tie tie) noexcept:
+    cpdef bint swaps_jobs(self, Py_ssize_t owner, Py_ssize_t other, int tie) noexcept:
         """Return whether a member of ``other`` overtakes one of ``owner``, whose share rises from at most the other's to at least that."""
         cdef int64_t level_end, their_first, our_first = next_rank(self, owner, 0)
         while our_first != NO_RANK:

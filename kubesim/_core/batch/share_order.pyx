@@ -25,7 +25,7 @@ from kubesim._core.batch.indexed_order cimport NO_RANK, ROOT, IndexedOrder, Subt
 from kubesim._core.batch.job_filter cimport PASSES, TOO_LARGE, passes_all
 from kubesim._core.batch.memory cimport reallocate, zeroed
 from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.owner_queues cimport TIED_AFTER, TIED_BEFORE, TIED_NEVER, OwnerQueues, Tie
+from kubesim._core.batch.owner_queues cimport TIED_AFTER, TIED_BEFORE, TIED_NEVER, OwnerQueues
 from kubesim._core.batch.shares cimport EXPONENT_MAX, Account, FairShares
 from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.steps cimport Fifo, is_empty, pop, push
@@ -324,7 +324,7 @@ cdef class ShareOrder(Order):
         cdef double inflated_max = (used_share * (1.0 + FLT_EPSILON) + FLT_MIN) * self.shares.inflation
         cdef const Account *account
         cdef Py_ssize_t position, other
-        cdef Tie tie
+        cdef int tie
         for position in range(self.queues.waiting_count):
             other = self.queues.waiting[position]
             account = &self.shares.accounts[other]

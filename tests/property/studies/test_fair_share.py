@@ -16,6 +16,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
+from kubesim._core.batch.owner_queues import TIED_AFTER, TIED_BEFORE, TIED_NEVER, OwnerQueues
 from kubesim.studies.replay.batch import ordering
 from tests.property.seeded import Counterexample, for_seeds
 from tests.property.studies import replay_cases
@@ -168,6 +169,26 @@ def test_a_built_in_rank_offers_the_jobs_in_the_order_of_the_same_function(seed)
     assert offers[0] == offers[-1]
 
 
+@for_seeds(30)
+def test_a_rising_share_changes_the_order_exactly_if_a_sort_says_so(seed):
+    """A wrong answer only moves a reservation to other nodes, which the properties above see too rarely."""
+    numbers = np.random.default_rng(seed)
+    owners, priorities = numbers.integers(0, [[3], [2]], (2, 12))
+    ranks = np.argsort(np.argsort(-priorities, kind="stable"))
+    queues = OwnerQueues(owners, ranks, priorities, 3)
+    waiting = np.flatnonzero(numbers.random(12) < 0.5).tolist()
+    for job in range(12):
+        queues.add(job)
+        if job not in waiting:
+            queues.remove(job)
+
+    def order(shares):
+        return sorted((job for job in waiting if owners[job] < 2), key=lambda job: (-priorities[job], shares[owners[job]], job))
+
+    for tie, their_share in ((TIED_BEFORE, 0), (TIED_NEVER, 1), (TIED_AFTER, 2)):
+        assert queues.swaps_jobs(0, 1, tie) == (order([0, their_share]) != order([2, their_share]))
+
+
 # ---- against a plain loop ------------------------------------------------------------------------------------------------------------
 
 
@@ -229,7 +250,7 @@ class PlainLoop:
         return (np.maximum(*by_resource)[self.owner_numbers] / self.weights).astype(np.float32).tolist()
 
 
-def check_against_plain_loop(seed, job_count, owner_count, backfills=(False, True, "conservative")):
+def check_against_plain_loop(seed, job_count, owner_count, **fields):
     numbers = np.random.default_rng(seed)
     arrival = 10 * np.sort(numbers.integers(0, job_count, job_count))  # with round times, shares often tie
     duration = 10 * numbers.integers(1, 20, job_count)
@@ -244,8 +265,7 @@ def check_against_plain_loop(seed, job_count, owner_count, backfills=(False, Tru
         "owner": np.array([f"u{owner}" for owner in numbers.integers(0, owner_count, job_count)]),
         "priority": numbers.integers(0, numbers.choice([1, 1, 3]), job_count),
     }
-    rng = Random(seed)
-    queue = draw_queue(rng, sorted(set(jobs["owner"])))._replace(backfill=rng.choice(backfills))
+    queue = draw_queue(Random(seed), sorted(set(jobs["owner"])))._replace(**fields)
     results = kubesim.replay(jobs, [{"cpu": 24, "memory_gib": 96}], queue=queue, scheduler_config=NO_PREEMPTION)
     assert results.jobs["started"] == PlainLoop(jobs, (24, 96), queue).starts()
 
@@ -255,7 +275,12 @@ def test_jobs_start_as_in_the_plain_loop(seed):
     check_against_plain_loop(seed, job_count=30, owner_count=2 + seed % 11)
 
 
+@for_seeds(3)
+def test_shares_that_decay_to_nothing_tie_as_in_the_plain_loop(seed):
+    check_against_plain_loop(seed, job_count=100, owner_count=25, rank="fairshare", half_life="1s", backfill=False)
+
+
 @pytest.mark.slow
 @for_seeds(2)
 def test_the_jobs_of_many_owners_start_as_in_the_plain_loop(seed):
-    check_against_plain_loop(seed, job_count=1000, owner_count=1000, backfills=(False, True))
+    check_against_plain_loop(seed, job_count=1000, owner_count=1000, backfill=bool(seed % 2))
