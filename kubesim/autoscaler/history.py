@@ -106,7 +106,8 @@ class History:
                 f"nodes are launched{and_removed} without end, while the workload stays the same. The last "
                 f"launch was {change.node}, {change.reason}{last_removal}. Pods do not "
                 "land where the autoscaler plans them: the nodes are so full that the scheduler's choices matter, the Pods have "
-                "preferences, or a new node's taints and labels differ from its pool's"
+                "preferences, a new node's taints and labels differ from its pool's, or a replacement requests more than the resized "
+                "Pod that it replaces"
             )
 
     def record_removal(self, change: Change, is_voluntary: bool) -> None:

@@ -90,6 +90,21 @@ def test_endless_launching_ends_with_a_diagnosis(autoscaler):
     assert {cluster.autoscaler.keep_reason_of(name).reason for name in node_names(cluster)} == {"Flapping"}
 
 
+def test_the_diagnosis_names_pods_that_shrink_after_their_start():
+    """Karpenter plans with the small request of the running Pod, but its replacement has the template's."""
+
+    def shrink_when_ready(client, namespace, name):
+        pod = client.get("Pod", name, namespace)
+        if pod and any(each["ready"] for each in pod["status"].get("containerStatuses", ())):
+            container = {"name": pod["spec"]["containers"][0]["name"], "resources": {"requests": {"cpu": "1"}}}
+            client.patch("Pod", name, {"spec": {"containers": [container]}}, namespace, subresource="resize")
+
+    cluster = run(KARPENTER, [pool("general", 4)])
+    cluster.add_controller("Pod", shrink_when_ready)
+    cluster.apply(deployment("web", 2, cpu="3500m"))  # two small Pods fit on a node, but a small and a large one do not
+    assert "a replacement requests more than the resized Pod" in warnings(cluster.run_for("3h"))
+
+
 def test_a_spot_node_goes_after_its_notice_under_cluster_autoscaler():
     cluster = run(CA, [pool("spot", 2, capacity_type="spot", count=2)], deployment("web", 2, cpu="2"))
     cluster.inject("spot-interruption", share="50%", notice="30s")
