@@ -165,8 +165,7 @@ def _measure_in_subprocess(case: Any, workload: Any, path: str | None, is_cpu: b
     options += [f"--feature-gates={gate}={is_on}" for gate, is_on in release.gates]
     as_typed = click.get_current_context().meta.get("cluster", {})
     options += [f"--plugin={spec}" for spec in as_typed.get("plugins", ())]
-    if "score" in as_typed:
-        options.append(f"--score={as_typed['score']}")
+    options += [f"--score={spec}" for spec in as_typed.get("score", ())]
     if "scheduler_config" in as_typed:
         options.append(f"--scheduler-config={as_typed['scheduler_config']}")
     if is_cpu:

@@ -139,7 +139,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _report_error(str(error), EXIT_BAD_INPUT)
     except Exception:
         return _report_error(
-            f"{traceback.format_exc()}internal error in kubesim {VERSION} or in a plugin; there is no result", EXIT_INTERNAL
+            f"{traceback.format_exc()}internal error in kubesim {VERSION} or in your code; there is no result", EXIT_INTERNAL
         )
     return result if isinstance(result, int) else 0
 

@@ -131,6 +131,11 @@ def test_replay_counts_it_and_stays_in_the_array_loop(command):
     assert routes["plugins"]["score"]["shares_results"]
 
 
+def test_replay_refuses_a_second_score(command, capsys):
+    assert main(["replay", "jobs.csv", PACK, PACK]) == 2
+    assert "--score is given 2 times" in capsys.readouterr().err
+
+
 def test_compare_names_the_variant_after_the_function_and_resumes(command):
     for _ in range(2):
         assert command(f"compare jobs.csv --nodes=4 --seeds=1 --workers=1 --output=study {PACK}")["variants"] == ["default", "pack"]
