@@ -101,7 +101,10 @@ cdef class Reservations:
         return len(self.units) > 0
 
     cdef int fits_around(self, Py_ssize_t unit, const UnitRequest *lower, int64_t *limit_N) except -1:
-        """Return where a unit that fits now can run without delaying a reservation: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``."""
+        """Return where a unit that fits now can run without delaying a reservation: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``.
+
+        This is about the nodes. The verdict holds only if the unit afterwards ``leaves_quota``.
+        """
         if not self.units:
             return ANYWHERE
         cdef UnitRequest upper = self.resources.request_like(unit, pod=unit)
@@ -109,7 +112,7 @@ cdef class Reservations:
         cdef int verdict = verdict_so_far(self, lower, &upper, estimate_ns, limit_N) if self.booked_count else ANYWHERE
         # Book the outstanding reservations one by one. Each can only take room away, so the rest can wait once the unit is ruled out.
         cdef Py_ssize_t component = component_of(self, unit)
-        while verdict != NOWHERE and book_next(self, component):
+        while verdict != NOWHERE and self.leaves_quota(unit) and book_next(self, component):
             verdict = verdict_so_far(self, lower, &upper, estimate_ns, limit_N)
         if verdict == NOWHERE or self.search is None or not self.booked_count:
             return verdict
@@ -125,7 +128,7 @@ cdef class Reservations:
         return rows
 
     cdef bint leaves_quota(self, Py_ssize_t unit) noexcept:
-        """Return whether a unit that has found room around the reservations also leaves them their quota."""
+        """Return whether a unit that starts now leaves the booked reservations their quota."""
         if self.quotas is None:
             return True
         return self.quotas.leaves_bookings(self.jobs.job_P[unit], self.timeline.now_ns, self.jobs.estimate_ns_P[unit])
@@ -219,16 +222,12 @@ cdef int reserve(Reservations self, Py_ssize_t unit) except -1:
 
 cdef inline int64_t reserve_by_counting(Reservations self, Py_ssize_t unit, const UnitRequest *request) except -1:
     cdef int64_t length_ns = self.jobs.estimate_ns_P[unit]
-    cdef int64_t start_ns = self.timeline.now_ns + 1
-    if self.search is not None and (request.count == 1 or self.resources.row_count == 1):
-        start_ns = self.search.earliest(request, length_ns)
-        if start_ns == ENDLESS:
-            return ENDLESS
-        if first_admission(self, unit, start_ns) == start_ns:
-            self.timeline.book(self.search.best_row, request, request.count, start_ns, length_ns)
-            return start_ns
-    start_ns = first_start(self, unit, request, from_ns=start_ns)
-    if start_ns != ENDLESS:
+    cdef int64_t start_ns = first_start(self, unit, request, from_ns=self.timeline.now_ns + 1)
+    if start_ns == ENDLESS:
+        return ENDLESS
+    if uses_search(self, request):
+        self.timeline.book(self.search.best_row, request, request.count, start_ns, length_ns)
+    else:
         self.timeline.reserve(request, start_ns, length_ns)
     return start_ns
 
@@ -264,15 +263,25 @@ cdef tuple first_packing(Reservations self, Py_ssize_t unit, const UnitRequest *
     return ENDLESS, []
 
 
-cdef int64_t first_start(Reservations self, Py_ssize_t unit, const UnitRequest *request, int64_t from_ns) except -1:
+cdef inline int64_t first_start(Reservations self, Py_ssize_t unit, const UnitRequest *request, int64_t from_ns) except -1:
     """Return the first time from ``from_ns`` on at which both the nodes and the quota have room for a request of a unit, or ENDLESS."""
+    cdef int64_t length_ns = self.jobs.estimate_ns_P[unit]
     cdef int64_t start_ns
+    from_ns = first_admission(self, unit, from_ns)
     while from_ns != ENDLESS:
-        start_ns = self.timeline.earliest(request, from_ns, self.jobs.estimate_ns_P[unit])
+        if uses_search(self, request):
+            start_ns = self.search.earliest(request, from_ns, length_ns)
+        else:
+            start_ns = self.timeline.earliest(request, from_ns, length_ns)
         from_ns = first_admission(self, unit, start_ns)
         if from_ns == start_ns:
             break
     return from_ns
+
+
+cdef inline bint uses_search(Reservations self, const UnitRequest *request) noexcept:
+    """Return whether ``search`` stands in for the timeline, as it can for a unit that takes a single node."""
+    return self.search is not None and (request.count == 1 or self.resources.row_count == 1)
 
 
 cdef inline int64_t first_admission(Reservations self, Py_ssize_t unit, int64_t from_ns) except -1:

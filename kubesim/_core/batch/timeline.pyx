@@ -222,9 +222,11 @@ cdef class Timeline:
                 sift_down(self.heap, heap_size, 0)
         return ENDLESS
 
-    cdef int64_t earliest_on(self, Py_ssize_t row, const UnitRequest *request, int64_t length_ns, int64_t latest_ns) noexcept:
-        """As ``earliest`` from just after now, but on one node. A start after ``latest_ns`` counts as ENDLESS."""
-        cdef int64_t retry_ns, start_ns = self.now_ns + 1
+    cdef int64_t earliest_on(
+        self, Py_ssize_t row, const UnitRequest *request, int64_t from_ns, int64_t length_ns, int64_t latest_ns
+    ) noexcept:
+        """As ``earliest``, but on one node. A start after ``latest_ns`` counts as ENDLESS."""
+        cdef int64_t retry_ns, start_ns = from_ns
         memcpy(&self.search_free_NC[row, 0], &self.resources.free_NC[row, 0], self.width * sizeof(int64_t))
         self.tracks[row].cursor = 0
         while start_ns <= latest_ns and start_ns < ENDLESS:

@@ -13,10 +13,10 @@ cdef class TimelineSearch(NodeIndex):
     cdef Py_ssize_t roomy_row  # the last node on which ``has_room`` has found room
 
     # During and after ``earliest``:
-    cdef int64_t length_ns
+    cdef int64_t from_ns, length_ns
     cdef int64_t best_ns       # the earliest start so far, or ENDLESS
     cdef Py_ssize_t best_row
 
-    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) except -1
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns) except -1
     cdef bint has_room(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept
     cdef int set_limits(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N) noexcept

@@ -26,12 +26,13 @@ cdef class TimelineSearch(NodeIndex):
         NodeIndex.__init__(self, timeline.resources)
         self.timeline = timeline
 
-    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) except -1:
-        """Return the earliest start of a unit that takes a single node, or ENDLESS. Set ``best_row`` to the node to book."""
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns) except -1:
+        """As ``Timeline.earliest``, for a unit that takes a single node. Set ``best_row`` to the node to book."""
         cdef Py_ssize_t row
+        self.from_ns = from_ns
         self.length_ns = length_ns
         self.best_ns = ENDLESS
-        if self.resources.is_indexed:
+        if self.resources.is_indexed and from_ns == self.timeline.now_ns + 1:  # by a later time, most nodes have had room
             self.resources.shortcuts.indexed_reservations += 1
             while (row := self.timeline.take_changed_row()) >= 0:
                 self.note_change(row)
@@ -131,11 +132,11 @@ cdef inline Item tie_breaker(TimelineSearch self, Py_ssize_t row) noexcept:
 
 
 cdef inline int64_t first_start(TimelineSearch self, Py_ssize_t row) noexcept:
-    """Return the first time after now from which the request fits on a node, or ENDLESS if that is later than ``best_ns``."""
+    """Return the first start from ``from_ns`` on at which the request fits on a node, or ENDLESS if that is later than ``best_ns``."""
     cdef int64_t spare_R[4]
     cdef Py_ssize_t resource_count = self.resources.resource_count
     if self.request.gpu_milli:
-        return self.timeline.earliest_on(row, self.request, self.length_ns, self.best_ns)
+        return self.timeline.earliest_on(row, self.request, self.from_ns, self.length_ns, self.best_ns)
     # With a constant count, the compiler keeps ``spare_R`` in registers.
     if resource_count == 1:
         return scan_track(self, row, spare_R, 1)
@@ -151,7 +152,7 @@ cdef inline int64_t scan_track(TimelineSearch self, Py_ssize_t row, int64_t *spa
     cdef const Track *track = &self.timeline.tracks[row]
     cdef Py_ssize_t index, resource, width = self.timeline.width
     cdef int64_t needed, time_ns
-    cdef int64_t start_ns = self.timeline.now_ns + 1
+    cdef int64_t start_ns = self.from_ns
     cdef int64_t sign_bits = 0  # negative while any resource is short
     for resource in range(resource_count):
         needed = self.request.count * self.request.amounts[resource]

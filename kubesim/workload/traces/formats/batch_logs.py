@@ -136,7 +136,7 @@ def _grid_engine_record(line: str) -> Record | None:
 
 def _grid_engine_requests(category: str) -> dict[str, str]:
     """Return the resources that a job has requested, from its options such as ``-U staff -l h_rt=3600,h_vmem=4G -pe smp 4``."""
-    requests = {}
+    requests: dict[str, str] = {}
     for option, argument in pairwise(category.split()):
         if option == "-l":
             pairs = (each.partition("=") for each in argument.split(","))
