@@ -49,7 +49,7 @@ cdef inline Py_ssize_t next_member(const BitSet *bits, Py_ssize_t start) noexcep
     if later_members:
         return start + lowest_bit(later_members)
     cdef Py_ssize_t group = word >> 6
-    cdef uint64_t later_words = bits.summary[group] & (~<uint64_t> 1 << (word & 63))
+    cdef uint64_t later_words = bits.summary[group] & ~(~<uint64_t> 0 >> (63 - (word & 63)))
     while not later_words:
         group += 1
         if group == bits.summary_count:
