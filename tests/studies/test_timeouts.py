@@ -1,6 +1,7 @@
 """A caller's timeout ends any function of the user at once, and keeps its type."""
 
 import gc
+import inspect
 import signal
 import threading
 import time
@@ -46,6 +47,11 @@ def handler_that_removes_itself(*arguments):
     raise TimeoutError
 
 
+def handler_that_deletes_its_arguments(number, frame):
+    del number, frame
+    raise TimeoutError
+
+
 class HandlerObject:
     def __call__(self, message, number, frame):
         raise TimeoutError(message)
@@ -77,7 +83,7 @@ def test_in_a_replay(kind, calls):
     assert len(calls) == 1
 
 
-@pytest.mark.parametrize("handler", [handler_that_removes_itself, partial(HandlerObject(), "late")])
+@pytest.mark.parametrize("handler", [handler_that_removes_itself, handler_that_deletes_its_arguments, partial(HandlerObject(), "late")])
 def test_with_any_form_of_handler(handler, calls):
     signal.signal(signal.SIGUSR1, handler)
     with pytest.raises(TimeoutError):
@@ -95,6 +101,38 @@ def test_in_an_extender_although_it_is_an_os_error(calls):
 def test_a_function_that_raises_that_type_itself_has_failed():
     with pytest.raises(PluginError, match="speed fails"):
         kubesim.replay(JOBS, NODES, speed=lambda job, placement: plain_handler(0, None))
+
+
+def test_a_function_that_passes_its_frame_to_another_is_no_handler():
+    def refuse(message, frame):
+        raise ValueError(message)
+
+    with pytest.raises(PluginError, match="speed fails"):
+        kubesim.replay(JOBS, NODES, speed=lambda job, placement: refuse("no speed", inspect.currentframe()))
+
+
+@pytest.fixture
+def alarm():
+    """A function that sets an alarm, which raises TimeoutError. The test runner's own alarm is suspended meanwhile."""
+    timer = signal.setitimer(signal.ITIMER_REAL, 0)
+    handler = signal.signal(signal.SIGALRM, plain_handler)
+    yield partial(signal.setitimer, signal.ITIMER_REAL)
+    signal.setitimer(signal.ITIMER_REAL, *timer)
+    signal.signal(signal.SIGALRM, handler)
+
+
+def test_only_the_alarm_that_a_transport_has_set_is_a_failure_of_the_extender(alarm):
+    def transport(url, body, timeout_ns):
+        alarm(0.001)
+        time.sleep(30)
+
+    engine = kubesim.SchedulingEngine({"extenders": [{**EXTENDER, "ignorable": True}]}, extender_transport=transport)
+    engine.add_node(builders.node("one", cpu="1", pods="2"))
+    with pytest.warns(RuntimeWarning, match="has failed"):
+        assert engine.schedule(builders.pod("first")).node_name == "one"
+    alarm(30)  # the caller's, which the transport only brings forward
+    with pytest.raises(TimeoutError):
+        engine.schedule(builders.pod("second"))
 
 
 def test_a_thread_that_is_stuck_in_a_replay_leaves_the_collector_to_the_others():

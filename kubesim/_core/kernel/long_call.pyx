@@ -188,7 +188,7 @@ def on_collection(phase, info):
 cdef class Handler:
     """Stands in for one of the program's signal handlers."""
 
-    cdef object original
+    cdef readonly object original
 
     def __init__(self, original):
         self.original = original

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 from kubesim.api.plain import copy
-from kubesim.interruptions import raise_if_interruption
+from kubesim.interruptions import is_alarm_set, raise_if_interruption
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.framework import contract
 from kubesim.scheduler.framework.contract import UNRESOLVABLE, UNSCHEDULABLE, ClusterEvent, CycleError, Rejection
@@ -162,6 +162,7 @@ class ExtenderClient:
     def call(self, verb: str, body: RequestBody, read: Callable[[Any], Result]) -> Result:
         """Call a verb, and return what ``read`` makes of the response. Raises ExtenderError."""
         url = f"{self.config.url.rstrip('/')}/{verb}"
+        has_callers_alarm = is_alarm_set()
         try:
             response = self._transport(url, body, self.config.timeout_ns)
             try:
@@ -169,7 +170,7 @@ class ExtenderClient:
             except MALFORMED as error:
                 raise OSError(f'Post "{url}": the response does not have the type of that verb: {response!r:.100}') from error
         except OSError as error:
-            raise_if_interruption(error)
+            raise_if_interruption(error, has_own_alarm=not has_callers_alarm)  # a transport may keep to ``timeout_ns`` with an alarm
             raise self._failure(verb, error) from error
 
     def _failure(self, verb: str, error: OSError) -> ExtenderError:
