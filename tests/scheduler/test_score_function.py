@@ -119,6 +119,17 @@ def test_a_wrapper_does_not_inherit_the_mark():
     assert not engine.routes().plugins["score"].shares_results
 
 
+def test_a_marked_method_gets_its_object_and_a_marked_function_its_keywords():
+    class Rule:
+        @kubesim.per_node
+        def score(self, pod, nodes, sign=1):
+            return sign * nodes.allocatable("cpu")
+
+    assert node_for(Rule().score) == "n1"
+    assert engine_with(Rule().score).routes().plugins["score"].shares_results
+    assert node_for(functools.partial(Rule().score, sign=-1)) == "n0"
+
+
 def test_routes_count_the_scored_nodes():
     counts = []
     for score in (largest, kubesim.per_node(largest)):

@@ -3,6 +3,7 @@
 import gc
 import json
 import weakref
+from functools import partial
 
 import pytest
 
@@ -91,6 +92,20 @@ def test_a_sweep_and_a_varied_comparison():
     metrics = {"used": node_count}
     comparison = kubesim.compare({"a": {}}, vary={"score": [pack, None]}, trace=JOBS, nodes=4, seeds=1, metrics=metrics, workers="serial")
     assert comparison.runs["used"] == [1, 4]
+
+
+def test_an_output_folder_notices_a_change_in_a_marked_partial(tmp_path):
+    def weighted(pod, nodes, weight):
+        return weight * nodes.used("pods")
+
+    def compare(weight):
+        variants = {"default": {}, "own": {"score": kubesim.per_node(partial(weighted, weight=weight))}}
+        kubesim.compare(variants, trace=JOBS, nodes=4, seeds=1, workers="serial", output=tmp_path)
+
+    compare(1)
+    compare(1)
+    with pytest.raises(ValueError, match="holds another study"):
+        compare(-1)
 
 
 def test_a_comparison_on_dask():

@@ -156,7 +156,8 @@ def _hashed_components(value: Any) -> Any:
             attributes = vars(value) if _is_user_module(value.__name__) else {}
             return value.__name__, {name: item for name, item in attributes.items() if not name.startswith("__")}
         case FunctionType() | type() if not _is_user_module(value.__module__):
-            return value.__module__, value.__qualname__
+            # A wrapper takes on the module of what it wraps, which may hold the user's code, as a ``partial`` does.
+            return value.__module__, value.__qualname__, vars(value).get("__wrapped__")
         case FunctionType():
             used = [value.__globals__.get(name) for name in _referenced_names(value.__code__)]
             captured = [cell.cell_contents for cell in value.__closure__ or ()]
