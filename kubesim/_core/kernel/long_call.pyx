@@ -105,7 +105,7 @@ cdef class Postponement:
     cdef int begin(self, LongCall call) except -1:
         if not self.calls and gc.isenabled() and gc.get_threshold() in DEFAULT_THRESHOLDS:
             is_main = _thread.get_ident() == threading.main_thread().ident
-            if not self.calls:  # that line runs Python code, in which another thread may have come first
+            if not self.calls:  # ``main_thread`` is Python code, during which another thread may have begun a call
                 self.raise_thresholds(call.kind is IMPORT, is_main)
                 self.calls.append(call)
         elif self.calls and self.thread == _thread.get_ident():

@@ -60,7 +60,7 @@ cdef class CachingScorer(Scorer):
     """A ``Scorer`` with both shortcuts."""
 
     cdef object audits            # says for each choice whether to audit it
-    cdef Py_ssize_t column_count  # the number of resources for which all below holds, or NOT_READ
+    cdef Py_ssize_t column_count  # how many resources the function had read at the last ``discard_all``; NOT_READ before that
     cdef Py_ssize_t gpu_width     # likewise the width of ``gpu_free``; 0 if the function has not read that
 
     # Shortcut 1:
@@ -106,7 +106,7 @@ cdef class CachingScorer(Scorer):
         cdef KeptScores kept
         cdef Py_ssize_t distinct_count
         while True:
-            if has_other_inputs(self):
+            if have_inputs_changed(self):
                 discard_all(self)
             distinct_count = find_distinct_rows(self, rows_B)
             kept = kept_scores(self)
@@ -115,7 +115,7 @@ cdef class CachingScorer(Scorer):
             else:
                 score_changed_rows(self, kept)
             # The function may have read a further resource, in which a sample and its equals can differ.
-            if not has_other_inputs(self):
+            if not have_inputs_changed(self):
                 break
         if kept is None:
             self.mark_best(scores_K, self.distinct_B, distinct_count, best_B)
@@ -126,7 +126,7 @@ cdef class CachingScorer(Scorer):
             audit(self, self.unpack(scores_K, self.distinct_B, NULL) if kept is None else kept.scores_N, rows_B, count)
 
 
-cdef inline bint has_other_inputs(CachingScorer scorer) except -1:
+cdef inline bint have_inputs_changed(CachingScorer scorer) except -1:
     """Return whether the function has read a further resource, or would now get a ``gpu_free`` of another width."""
     cdef ScoreInputs inputs = scorer.inputs
     if scorer.column_count != len(inputs.columns):
@@ -279,14 +279,17 @@ cdef int score_changed_rows(CachingScorer scorer, KeptScores kept) except -1:
         for change in range(kept.version, scorer.version):
             remove_row(kept.known_B, scorer.ring[change % RING_SIZE])
     kept.version = scorer.version
-    subtract(copy_rows(unknown_B, scorer.distinct_B, inputs.block_count), kept.known_B, inputs.block_count)
+    copy_rows(unknown_B, scorer.distinct_B, inputs.block_count)
+    subtract(unknown_B, kept.known_B, inputs.block_count)
     cdef Py_ssize_t count = inputs.kernels.count_rows(unknown_B, inputs.block_count)
     if not count:
         return 0
-    scorer.unpack(scorer.call(unknown_B, count), unknown_B, kept.scores_N)
+    scores_K = scorer.call(unknown_B, count)
+    scorer.unpack(scores_K, unknown_B, kept.scores_N)
     unite(kept.known_B, unknown_B, inputs.block_count)
     for block in range(inputs.block_count):
-        kept.compared_B[block] = 0 if unknown_B[block] else kept.compared_B[block]
+        if unknown_B[block]:
+            kept.compared_B[block] = 0
 
 
 cdef void mark_best_kept(CachingScorer scorer, KeptScores kept, uint64_t *best_B) noexcept:

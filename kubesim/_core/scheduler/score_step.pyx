@@ -140,7 +140,8 @@ cdef class ScoreStep(Step):
 
     cdef int apply(self, Scan scan) except -1:
         begin(self, self.pod)
-        copy_rows(clear_rows(self.rows_B, self.inputs.block_count), scan.feasible, scan.block_count)
+        clear_rows(self.rows_B, self.inputs.block_count)
+        copy_rows(self.rows_B, scan.feasible, scan.block_count)
         self.scorer.choose(self.rows_B, self.best_B)
         copy_rows(scan.feasible, self.best_B, scan.block_count)
 

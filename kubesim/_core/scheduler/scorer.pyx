@@ -68,13 +68,15 @@ cdef class Scorer:
         cdef double highest = -INFINITY
         cdef bint is_covered = self.last_scores is not None
         for block in range(block_count):
-            is_covered &= not rows_B[block] & ~self.last_B[block]
+            if rows_B[block] & ~self.last_B[block]:
+                is_covered = False
         if not is_covered:
             return self.choose(rows_B, best_B)
         cdef const double *scores_N = self.unpack(self.last_scores, self.last_B, NULL)
         for block in range(block_count):
             highest = max(highest, self.inputs.kernels.highest_in_block(scores_N + block * BLOCK_ROWS, rows_B[block]))
-        self.inputs.kernels.keep_at_least(copy_rows(best_B, rows_B, block_count), scores_N, highest, block_count)
+        copy_rows(best_B, rows_B, block_count)
+        self.inputs.kernels.keep_at_least(best_B, scores_N, highest, block_count)
         return self.inputs.kernels.count_rows(best_B, block_count)
 
     cdef object call(self, const uint64_t *rows_B, Py_ssize_t count):

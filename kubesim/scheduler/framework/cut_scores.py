@@ -62,10 +62,14 @@ class CutScoreWatch:
             warnings.warn(self._fraction_warning, RuntimeWarning, stacklevel=1)
 
     def _add_to_sample(self, scores_K: Floats) -> None:
-        step = -(-len(scores_K) // SAMPLE_SIZE)  # the nodes of a pool are neighbours, so the first ones are no fair sample
+        step = math.ceil(len(scores_K) / SAMPLE_SIZE)  # the nodes of a pool are neighbours, so the first ones are no fair sample
         self._sample.update(scores_K[::step].tolist())
-        self._calls_left = 0 if len(self._sample) >= SAMPLE_SIZE else self._calls_left - 1
-        if not self._calls_left and not self._fraction_warning and (warning := self._sample_warning()):
+        self._calls_left -= 1
+        if len(self._sample) >= SAMPLE_SIZE:
+            self._calls_left = 0
+        if self._calls_left or self._fraction_warning:
+            return
+        if warning := self._sample_warning():
             warnings.warn(warning, RuntimeWarning, stacklevel=1)
 
     def _sample_warning(self) -> str:
@@ -76,7 +80,9 @@ class CutScoreWatch:
         low = scores[len(scores) // 4]
         high = scores[3 * len(scores) // 4]
         level_count = len(np.unique(np.trunc(scores)))
-        if high - low >= LEVELS_MIN or 2 * level_count >= len(scores):
+        is_spread_out = high - low >= LEVELS_MIN
+        stays_distinct = 2 * level_count >= len(scores)
+        if is_spread_out or stays_distinct:
             return ""
         finding = f"the plugin {self._name} scores mostly between {low:.3g} and {high:.3g}"
         return f"{finding}, but scores are cut to whole numbers before they are normalized; multiply them by 1e6, {ADVICE}"
