@@ -55,6 +55,9 @@ class Checker:
         self._failures = [(start, end + RECOVERY) for start, end in _in_nanoseconds(case.faults("fail-node"))]
         self._runs = sorted((run for unit in history.units for run in unit.runs), key=lambda run: run.sequence)
         self._preemptions = [] if self._rules.suspends else [run.end for run in self._runs if not run.is_final and run.end != NEVER]
+        # A unit that only jobs without an end keep out is left to the scheduler, which starts it out of turn if one of them is interrupted.
+        endless_ends = [run.end for run in self._runs if run.unit.job.estimate == NEVER and not self._rules.suspends]
+        self._first_endless_end = min(endless_ends, default=NEVER)
         self._rooms = list(history.sizes)
         self._running = []
         self._waiting = set()
@@ -102,7 +105,7 @@ class Checker:
             self._waiting.add(run.unit)
 
     def _is_calm(self, now, starts):
-        if self._has_deployment or any(run.end == now for run in starts):
+        if self._has_deployment or now >= self._first_endless_end or any(run.end == now for run in starts):
             return False
         if any(start <= now < end for start, end in self._outages + self._cordons):
             return False
