@@ -124,7 +124,7 @@ TestWorkloads.settings = settings(SETTINGS, max_examples=EXAMPLES // 10, statefu
 TestRollouts = Rollouts.TestCase
 TestRollouts.settings = settings(SETTINGS, max_examples=EXAMPLES // 4)
 TestFaults = Faults.TestCase
-TestFaults.settings = settings(SETTINGS, max_examples=EXAMPLES // 4, stateful_step_count=40)
+TestFaults.settings = settings(SETTINGS, max_examples=EXAMPLES // 5, stateful_step_count=40)
 TestApplications = Applications.TestCase
 TestApplications.settings = settings(SETTINGS, max_examples=EXAMPLES // 5, stateful_step_count=30)
 

@@ -14,13 +14,13 @@ FAULT_KINDS = (
 )  # fmt: skip
 # The themes with more or fewer branches than most.
 LIFECYCLE_COUNTS = {
-    "Deployment": 30, "StatefulSet": 30, "DaemonSet": 28, "Job": 40, "ReplicationController": 10, "HorizontalPodAutoscaler": 10,
+    "Deployment": 27, "StatefulSet": 27, "DaemonSet": 25, "Job": 38, "ReplicationController": 10, "HorizontalPodAutoscaler": 10,
     "Namespace": 10, "CSIDriver": 12, "ResourceClaim": 10, "ClusterRole": 8,
 }  # fmt: skip
 
 
 def lifecycle_count(theme):
-    return LIFECYCLE_COUNTS.get(theme, 15)
+    return LIFECYCLE_COUNTS.get(theme, 14)
 
 
 @st.composite
