@@ -31,6 +31,7 @@ from kubesim.kubelet.interfaces.cri import PullOutcome
 from kubesim.kubelet.interfaces.simulated import SimulatedImages, SimulatedRuntime
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
 from kubesim.kubelet.models.contract import PodBehaviour
+from kubesim.kubelet.models.default import behaviour_from
 from kubesim.kubelet.models.draws import Draws, has_distributions
 from kubesim.kubelet.node_status import NodeStatus
 from kubesim.kubelet.pod_state import GONE, REBOOT, REJECT, UPDATE
@@ -199,7 +200,7 @@ class NodeAgent:
         """Determine how a Pod's simulated containers will behave, and pass that to the container runtime."""
         if self.kubelets.behaviors is not None:
             pod = self.kubelets.behaviors.annotated(pod)  # adds the settings of matching Behavior objects (a kubesim CRD) as annotations
-        behaviour = self.kubelets.behaviour_of(pod)
+        behaviour = behaviour_from(self.model, pod)
         if not behaviour.is_default and has_distributions(behaviour):
             draws = self.draws.setdefault(pod["metadata"]["uid"], Draws())
             behaviour = draws.sample(behaviour, pod, self.stream)

@@ -9,6 +9,7 @@ Upstream: pkg/kubelet/pod_workers.go.
 
 from collections.abc import Callable
 
+from kubesim.api.meta import annotations_of, labels_of
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
@@ -78,11 +79,15 @@ class PodWorker(StatusWriter):
         self.handle((UPDATE, new, parsed))
 
     def _may_behave_differently(self, old: Object) -> bool:
-        """Whether the labels or the spec have changed, and a Behavior or a user's model may read them."""
-        kubelets, new = self.node.kubelets, self.pod
-        if kubelets.behaviors is None and kubelets.has_default_behaviour:
+        """Whether the Behaviors may give the Pod other settings than they gave its ``old`` version."""
+        behaviors, new = self.node.kubelets.behaviors, self.pod
+        if behaviors is None:
             return False
-        return bool(new["metadata"].get("labels") != old["metadata"].get("labels") or new["spec"] != old["spec"])
+        if new["spec"] != old["spec"]:  # a Behavior may select by image
+            return True
+        if labels_of(new) == labels_of(old):
+            return False
+        return annotations_of(behaviors.annotated(new)) != annotations_of(behaviors.annotated(old))
 
     def refresh_behaviour(self) -> None:
         """Determine the Pod's behaviour again, and apply it to the running containers."""

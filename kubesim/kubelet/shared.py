@@ -18,7 +18,7 @@ from kubesim.kubelet.facts import ObjectRef, ParsedSpecCache
 from kubesim.kubelet.interfaces.volumes import MissingObject
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.models.contract import Model, PodBehaviour
-from kubesim.kubelet.models.default import DefaultModel, has_default_method, shared_behaviour
+from kubesim.kubelet.models.default import DefaultModel
 from kubesim.kubelet.rejections import Rejections
 from kubesim.kubelet.shell.environment import Objects
 from kubesim.kubelet.shell.files import WrittenFiles
@@ -49,9 +49,6 @@ class SharedState:
         self.link = link  # the API client
         self.config = config
         self.model: Model = self.config.model or DefaultModel(kernel.seed)
-        self.has_default_run = has_default_method(self.model, "run")
-        self.has_default_behaviour = has_default_method(self.model, "behaviour")
-        self.behaviour_of = shared_behaviour if self.has_default_behaviour else self.model.behaviour  # the former spares a copy
         self.thresholds = parse_thresholds(config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
         self.factory = factory
         self.rejections = Rejections(kernel)  # detects a controller that creates Pods as fast as a kubelet rejects them

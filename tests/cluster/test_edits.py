@@ -1,5 +1,6 @@
 """Edits of running Pods and nodes that ``tests/property/clusters/test_live_edits.py`` cannot compare, and users' models."""
 
+import numpy as np
 import pytest
 
 from kubesim import Cluster
@@ -7,7 +8,9 @@ from kubesim.api.conditions import is_true
 from kubesim.kernel import SECOND
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel
+from kubesim.kubelet.models.distribution import Distribution
 from kubesim.testing import builders
+from tests.snapshot.objects import obj
 
 
 def with_settings(pod, **settings):
@@ -100,22 +103,62 @@ def test_a_model_is_asked_how_each_container_runs():
     assert restarts(started(builders.pod("web"), model=Crashing()).run_for("50m"), "web") == 2
 
 
-def test_a_patched_default_model_is_asked_too(monkeypatch):
+def never_ready(model, pod, original=DefaultModel.behaviour):
+    behaviour = original(model, pod)
+    behaviour.default.ready_after_ns = None
+    return behaviour
+
+
+def test_a_patched_default_model_is_asked_while_the_patch_lasts(monkeypatch):
+    cluster = Cluster(nodes=1)
     monkeypatch.setattr(DefaultModel, "run", Crashing.run)
-    assert restarts(started(builders.pod("web")).run_for("50m"), "web") == 2
+    monkeypatch.setattr(DefaultModel, "behaviour", never_ready)
+    cluster.apply(builders.pod("web"))
+    assert restarts(cluster.run_for("50m"), "web") == 2
+    assert not is_true(cluster.get("Pod", "web"), "Ready")
+    monkeypatch.undo()
+    cluster.apply(builders.pod("later"))
+    assert is_true(cluster.run_for("10s").get("Pod", "later"), "Ready")
 
 
-def test_a_model_follows_a_label():
+def test_a_model_is_asked_again_only_when_a_label_changes_the_pods_settings():
+    asked = []
+
     class ByLabel(DefaultModel):
         def behaviour(self, pod):
+            asked.append(pod["metadata"]["labels"]["tier"])
+            return super().behaviour(pod)
+
+    behavior = obj("kubesim.dev/v1alpha1", "Behavior", "busy", spec={"selector": {"matchLabels": {"tier": "c"}}, "usageCpu": "1"})
+    cluster = started(behavior, model=ByLabel())
+    cluster.apply(builders.pod("web", labels={"tier": "a"}))
+    for tier in ("b", None, "c"):
+        patch_metadata(cluster.run_for("10s"), "web", labels={"tier": tier})
+    cluster.run_for("10s")
+    assert asked == ["a", "c"]
+
+
+def test_a_model_can_tell_the_pods_without_settings():
+    class Fallback(DefaultModel):
+        def behaviour(self, pod):
             behaviour = super().behaviour(pod)
-            behaviour.default.ready_after_ns = None if pod["metadata"]["labels"]["cache"] == "cold" else 0
+            if behaviour.is_default:
+                behaviour.default.ready_after_ns = None
             return behaviour
 
-    cluster = started(builders.pod("web", labels={"cache": "cold"}), model=ByLabel())
-    assert not is_true(cluster.get("Pod", "web"), "Ready")
-    patch_metadata(cluster, "web", labels={"cache": "warm"})
-    assert is_true(cluster.run_for("1s").get("Pod", "web"), "Ready")
+    cluster = started(builders.pod("plain"), with_settings(builders.pod("set"), usage_cpu="1"), model=Fallback())
+    assert [is_true(pod, "Ready") for pod in cluster.list("Pod")] == [False, True]
+
+
+@pytest.mark.parametrize("sequence", [list, np.array])
+def test_a_models_distribution_may_have_any_sequence_of_parameters(sequence):
+    class Slow(DefaultModel):
+        def behaviour(self, pod):
+            behaviour = super().behaviour(pod)
+            behaviour.default.ready_after_ns = Distribution("normal", sequence([60 * SECOND, SECOND]))
+            return behaviour
+
+    assert 50 < started(builders.pod("web"), model=Slow()).run_until_converged().virtual_seconds < 70
 
 
 @pytest.mark.parametrize("settings", [{}, {"usage_cpu": "1"}])

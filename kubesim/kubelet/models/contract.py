@@ -92,7 +92,7 @@ class PodBehaviour:
     default: ContainerBehaviour
     by_container: dict[str, ContainerBehaviour]
     problems: tuple[str, ...] = ()  # one message for each invalid setting
-    is_default: bool = False  # true only for the shared instance without any settings, which enables fast paths
+    is_default: bool = False  # whether the Pod has no settings, which enables fast paths; false in a ``copy``
 
     def of(self, name: str) -> ContainerBehaviour:
         """The behaviour of a container."""
@@ -117,7 +117,10 @@ class Model(Protocol):
     """
 
     def behaviour(self, pod: Object) -> PodBehaviour:
-        """Return the behaviour of a Pod's containers. Called when a kubelet admits the Pod, and again after each edit of it."""
+        """Return the behaviour of a Pod's containers.
+
+        Called when a kubelet admits the Pod, and again when its annotations change, including those that a Behavior gives it.
+        """
 
     def sandbox_ns(self, stream: Stream) -> int:
         """Return the time to create a sandbox and its network."""

@@ -10,7 +10,7 @@ parsed container spec.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
@@ -20,7 +20,7 @@ from kubesim.kernel.time import DURATION_NS_MAX, MILLISECOND, SECOND
 from kubesim.kubelet.commands import CommandRun
 from kubesim.kubelet.facts import INIT, LIVENESS, ParsedContainerSpec
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR, behaviour_of
-from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, PodBehaviour
+from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, Model, PodBehaviour
 from kubesim.kubelet.models.distribution import Distribution, sample_value
 from kubesim.kubelet.pod_state import NEVER_NS
 from kubesim.kubelet.shell.programs import FOR_EVER_NS
@@ -70,7 +70,7 @@ class Latencies:
 _behaviour_cache: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations: {})
 
 
-def shared_behaviour(pod: Object) -> PodBehaviour:
+def _shared_behaviour(pod: Object) -> PodBehaviour:
     """Parse a Pod's annotations. Other Pods and clusters share the result, so it must not be changed."""
     annotations = pod["metadata"].get("annotations")
     if not annotations:
@@ -112,7 +112,10 @@ class DefaultModel:
 
     def behaviour(self, pod: Object) -> PodBehaviour:
         """Parse the Pod's annotations. The caller may change the result."""
-        return shared_behaviour(pod).copy()
+        shared = _shared_behaviour(pod)
+        behaviour = shared.copy()
+        behaviour.is_default = shared.is_default  # tells a subclass whether the Pod has settings
+        return behaviour
 
     def sandbox_ns(self, stream: Stream) -> int:
         """Draw from ``latencies.sandbox_ns``."""
@@ -206,6 +209,18 @@ _ORIGINAL_METHODS = dict(vars(DefaultModel))  # taken now, since a user's test m
 
 
 def has_default_method(model: object, name: str) -> bool:
-    """Whether a model leaves a method as ``DefaultModel`` has it. Only then may a shortcut stand in for a call."""
+    """Whether a model leaves a method as ``DefaultModel`` has it. Only then may a shortcut stand in for a call.
+
+    Do not keep the answer: a user's test may patch the method for a part of a run.
+    """
     method = getattr(model, name, None)
     return method is None or getattr(method, "__func__", None) is _ORIGINAL_METHODS[name]
+
+
+def behaviour_from(model: Model, pod: Object) -> PodBehaviour:
+    """Return the behaviour that a model gives a Pod. It must not be changed."""
+    if has_default_method(model, "behaviour"):
+        return _shared_behaviour(pod)  # spares a copy
+    behaviour = model.behaviour(pod)
+    # The model may have edited a behaviour without settings, so the fast paths for those must not apply.
+    return replace(behaviour, is_default=False) if behaviour.is_default else behaviour

@@ -22,6 +22,7 @@ from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
 from kubesim.kubelet import resizing
 from kubesim.kubelet.container_config import sub_path_error
 from kubesim.kubelet.facts import INIT
+from kubesim.kubelet.models.default import has_default_method
 from kubesim.kubelet.pod_machine import try_fast_start
 from kubesim.kubelet.pod_state import (
     NEVER_NS,
@@ -214,8 +215,8 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         if worker.node.connected:
             worker.node.recorder.events(worker.pod, container.parsed.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
         keeps_running = container.parsed.restart == "Always"
-        kubelets = worker.node.kubelets
-        is_unscripted = worker.behaviour.is_default and kubelets.has_default_run and kubelets.application is None
+        has_default_run = has_default_method(worker.node.model, "run")
+        is_unscripted = worker.behaviour.is_default and has_default_run and worker.node.kubelets.application is None
         # In the common case it runs forever, so there is nothing to schedule.
         if not (is_unscripted and keeps_running and container.parsed.kind != INIT and container.parsed.command is None):
             running.run_container(worker, index, container.attempt, time_ns, keeps_running)

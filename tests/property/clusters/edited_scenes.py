@@ -9,8 +9,6 @@ from typing import ClassVar
 
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import labels_of, name_of
-from kubesim.kernel import SECOND
-from kubesim.kubelet.models.default import DefaultModel
 from kubesim.testing import builders
 from tests.autoscaler.objects import KARPENTER, node_pool, pool
 from tests.snapshot.objects import obj
@@ -37,16 +35,6 @@ def limited(**amounts):
     return {"requests": amounts, "limits": amounts}
 
 
-class LabelModel(DefaultModel):
-    """A user's model that reads a label."""
-
-    def behaviour(self, pod):
-        behaviour = super().behaviour(pod)
-        if labels_of(pod).get("build") == "broken":
-            behaviour.of("main").run_for_ns = 200 * SECOND
-        return behaviour
-
-
 class Workloads:
     """One node of 8 CPUs, with a Pod for each setting."""
 
@@ -61,14 +49,13 @@ class Workloads:
         "live-for": ["1h", "200s"],
         "tier": ["a", "b"],
         "selected-tier": ["a", "b"],
-        "build": ["good", "broken"],
         "capacity": [8, 16],
         "rack": ["a", "b"],
     }
     edit_after = "20s"
 
     def options(self):
-        return {"nodes": 0, "model": LabelModel()}
+        return {"nodes": 0}
 
     def objects(self, settings):
         node = builders.node("one", labels={"rack": settings["rack"]}, cpu=settings["capacity"])
@@ -90,7 +77,7 @@ class Workloads:
             pod("starts", {"ready-after": settings["ready-after"]}),
             pod("probed", {"ready-after": settings["probed-ready-after"]}, {"readinessProbe": PROBE}),
             pod("hangs", {"run-for": "never", "live-for": settings["live-for"]}, {"livenessProbe": PROBE}, **once),
-            pod("labelled", labels={"tier": settings["tier"], "build": settings["build"]}),
+            pod("labelled", labels={"tier": settings["tier"]}),
         ]
 
     def add_code(self, cluster):
