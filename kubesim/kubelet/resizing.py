@@ -42,6 +42,15 @@ QOS_ORDER = ("Guaranteed", "Burstable", "BestEffort")
 
 def effective_spec(worker: PodContext, spec: Object) -> ParsedPodSpec:
     """Parse a running Pod's changed spec, and try to allocate its resources. Return the spec that is in effect."""
+    allocated_before = worker.allocated
+    in_effect = _try_spec(worker, spec)
+    if worker.allocated is not allocated_before:
+        retry_deferred_resizes(worker.node)
+    return in_effect
+
+
+def _try_spec(worker: PodContext, spec: Object) -> ParsedPodSpec:
+    """Like ``effective_spec``, but leaves the other Pods of the node alone."""
     requested = _parse(worker, spec)
     if worker.allocated is None:
         return requested
@@ -71,11 +80,6 @@ def _in_effect(worker: PodContext, parsed: ParsedPodSpec, applied: ResourcesByNa
     return in_effect
 
 
-def _sync(worker: PodContext) -> None:
-    """Try to allocate the requested resources, and pass the outcome to the Pod's state machine."""
-    worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
-
-
 # From requested to allocated
 
 
@@ -96,7 +100,6 @@ def _allocate(worker: PodContext, current: ParsedPodSpec, requested: ParsedPodSp
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(requested, generation)}")
     _apply_after(worker, RELIST_NS)
-    retry_deferred_resizes(node)
 
 
 def _defer(worker: PodContext, requested: ParsedPodSpec, reason: str, message: str) -> None:
@@ -121,10 +124,14 @@ def _cancel_deferred(worker: PodContext) -> None:
 
 def retry_deferred_resizes(node: PodHost) -> None:
     """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
-    for worker in sorted(node.resizes.values(), key=_retry_order):
-        # A resize that is allocated retries the others itself, which may have taken this one out.
-        if worker.uid in node.resizes and not worker.state.terminating:
-            _sync(worker)
+    while node.resizes:
+        deferred = sorted(node.resizes.values(), key=_retry_order)
+        for worker in deferred:
+            if worker.uid in node.resizes and not worker.state.terminating:
+                worker.handle((UPDATE, worker.pod, _try_spec(worker, worker.pod["spec"])))
+        # A resize that grows one resource and shrinks another may have made room for an earlier one.
+        if len(node.resizes) == len(deferred):
+            return
 
 
 def _retry_order(worker: PodContext) -> tuple[Any, ...]:
@@ -220,7 +227,7 @@ def resume(worker: PodContext) -> None:
     if IN_PROGRESS in state.resizes:
         _apply_after(worker, RELIST_NS)
     if state.resizes or resources_by_name(worker.pod["spec"]) != resources_by_name(worker.allocated.spec):
-        _sync(worker)
+        worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
 
 
 # Conditions and Events

@@ -135,6 +135,25 @@ def test_a_deferred_resize_goes_on_if_another_pod_shrinks_enough(interrupt, nigh
     assert status_of(cluster, "night")["resources"]["requests"]["cpu"] == night
 
 
+def test_hundreds_of_deferred_resizes_go_on_at_once():
+    cluster = Cluster(nodes=0)
+    cluster.apply(builders.node(cpu=80, memory="100Gi", pods=500), builders.deployment("web", 400), builders.pod("big", cpu="40"))
+    for pod in cluster.run_until_converged().list("Pod", selector="app=web"):
+        resize(cluster, pod["metadata"]["name"], {"requests": {"cpu": "200m"}})
+    cluster.run_for("10s").delete("Pod", "big")
+    pods = cluster.run_until_converged().list("Pod")
+    assert [pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"] for pod in pods] == ["200m"] * 400
+
+
+def test_a_deferred_resize_gets_the_room_that_a_later_one_frees():
+    cluster = running(builders.pod("first", cpu="1"), builders.pod("second", cpu="6"), builders.pod("ballast", memory="20Gi"))
+    resize(cluster, "first", {"requests": {"cpu": "4"}})
+    resize(cluster.run_for("5s"), "second", {"requests": {"cpu": "1", "memory": "20Gi"}})
+    assert all(conditions(cluster.run_for("5s"), name) for name in ("first", "second"))
+    cluster.delete("Pod", "ballast")
+    assert status_of(cluster.run_for("1m"), "first")["resources"]["requests"]["cpu"] == "4"
+
+
 @pytest.mark.parametrize("interrupt", [reloaded, rebooted])
 def test_a_resize_in_progress_is_completed_after_an_interruption(interrupt, tmp_path):
     cluster = running(pod_with("web", both(cpu="1", memory="1Gi"), resizePolicy=RESTARTS))
