@@ -171,6 +171,19 @@ def test_a_reconcile_function_reads_the_metrics():
     assert seen == [("2000000000n", "2000000000n")]
 
 
+def test_a_reconcile_function_reads_a_custom_resource_that_stands_in_for_the_metrics():
+    version = {"name": "v1beta1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    spec = {"group": "metrics.k8s.io", "scope": "Namespaced", "names": {"plural": "pods", "kind": "PodMetrics"}, "versions": [version]}
+    metadata = {"name": "pods.metrics.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved, for tests"}}
+    cluster = Cluster(nodes=1)
+    cluster.apply({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec})
+    cluster.run_until_converged().apply({"apiVersion": "metrics.k8s.io/v1beta1", "kind": "PodMetrics", "metadata": {"name": "fake"}})
+    seen = []
+    cluster.add_controller("Node", lambda client, namespace, name: seen.extend(client.list("PodMetrics")))
+    cluster.run_for("1s")
+    assert [each["metadata"]["name"] for each in seen] == ["fake"]
+
+
 @pytest.mark.parametrize(("field", "count"), [("readyReplica", 1), ("readyReplicas", 0)])
 def test_the_results_warn_once_of_a_controller_that_keeps_raising(field, count):
     def read(client, namespace, name):

@@ -87,7 +87,7 @@ class Client:
         if not name:
             return False
         served = find_resource(self._apiserver, kind)
-        return served is None or served.name == name
+        return served is None or served is self._apiserver.registry.aggregated_by_name.get(name)
 
     def _metrics_api(self) -> MetricsApi:
         if self._connection.is_closed:
