@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 
 from kubesim.api.meta import generation_of, labels_of, name_of, namespace_of, without_keys
 from kubesim.api.node_template import MIRROR, NodeTemplate
@@ -47,7 +48,8 @@ class Daemons:
         spec = {**pod_template["spec"], "containers": list(map(_with_requests, pod_template["spec"]["containers"]))}
         if key in self._daemon_sets:
             _, former, _ = self._daemon_sets[key]
-            self._real_pods[key] = without_keys(self._real_pods.get(key, {}), former.generation or "", "")
+            known = self._real_pods.get(key, {})
+            self._real_pods[key] = without_keys(known, former.generation, "") if former.generation else {}
         constraints = Template(daemon_set, hash_="")  # the revision hash does not affect on which nodes its Pods run
         self._daemon_sets[key] = (pod_template, constraints, self._make_pod({"metadata": metadata, "spec": spec}))
         self.version += 1
@@ -77,8 +79,10 @@ class Daemons:
         """Return the Pod that is most like the one that a DaemonSet would create now."""
         _, constraints, template_pod = self._daemon_sets[key]
         by_generation = self._real_pods.get(key, {})
-        unlabelled = by_generation.get("")  # a shortened dump may lack the generation
-        return by_generation.get(constraints.generation or "") or unlabelled or template_pod
+        # In a shortened dump, the DaemonSet or its Pods may lack the generation.
+        if not constraints.generation:
+            return max(by_generation.values(), key=attrgetter("created_ns"), default=template_pod)
+        return by_generation.get(constraints.generation) or by_generation.get("") or template_pod
 
     def on(self, template: NodeTemplate) -> list[Pod]:
         """Return the DaemonSet Pods and static Pods that a new node of this template would run."""

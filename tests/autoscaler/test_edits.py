@@ -2,8 +2,9 @@
 
 import pytest
 
+from kubesim import Cluster
 from kubesim.testing import builders
-from tests.autoscaler.objects import BOTH, HOSTNAME, KARPENTER, ZONE, node_names, node_pool, pod_term, pool, run, spread, warnings
+from tests.autoscaler.objects import BOTH, CA, HOSTNAME, KARPENTER, ZONE, node_names, node_pool, pod_term, pool, run, spread, warnings
 
 PRICE = "kubesim.dev/price-per-hour"
 
@@ -34,6 +35,30 @@ def test_a_new_node_is_planned_with_the_pod_that_its_daemon_set_would_create(aut
     cluster.apply(agent("300m", **on_delete))
     resize_all(cluster.run_for("5s"), "app=agent", "100m")
     assert planned_cpu(cluster.run_for("5s")) == 300
+
+
+def test_a_dumped_daemon_set_without_a_template_generation_is_planned_with_its_pod_until_it_changes():
+    pools = [pool("medium", 4)]
+    original = run(CA, pools, agent("300m", updateStrategy={"type": "OnDelete"}), builders.deployment("web", 1))
+    (daemon_set,) = original.list("DaemonSet")
+    del daemon_set["metadata"]["annotations"]
+    daemon_set["spec"]["template"] = agent("100m")["spec"]["template"]  # as if a webhook had added the rest
+    dump = [daemon_set, *original.list("Node"), *original.list("Pod", selector="app=agent")]
+    cluster = Cluster.from_snapshot(dump, autoscaler=CA, pools=pools)
+    assert planned_cpu(cluster.run_for("1s")) == 300
+    cluster.apply(agent("200m", updateStrategy={"type": "OnDelete"}))
+    assert planned_cpu(cluster.run_for("1s")) == 200
+
+
+def test_karpenters_timers_start_anew_if_a_cluster_is_loaded_with_an_earlier_time(tmp_path):
+    pools = [pool("medium", 4)]
+    original = run(KARPENTER, pools, node_pool(disruption={"consolidateAfter": "10m"}), builders.deployment("web", 1))
+    start_ns = original.kernel.now_ns
+    original.run_for("10h").delete("Deployment", "web")
+    original.run_for("1m").save(tmp_path / "saved.json")
+    cluster = Cluster.load(tmp_path / "saved.json", autoscaler=KARPENTER, pools=pools, start_ns=start_ns)
+    assert node_names(cluster)
+    assert not node_names(cluster.run_for("20m"))
 
 
 def test_a_new_price_is_reported_and_an_invalid_one_is_not_taken():

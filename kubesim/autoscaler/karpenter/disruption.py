@@ -97,7 +97,10 @@ class Disruption:
         return {"last_pod_events_ns": nodes, "loop_ns": self._loop_ns, "occupancy_ns": self._autoscaler.occupancy_ns}
 
     def restore_timers(self, timers: Object) -> None:
-        """Go on from the ``saved_timers`` of another run."""
+        """Go on from the ``saved_timers`` of another run. They start anew if the cluster was loaded with an earlier start time."""
+        latest_ns = max(timers["loop_ns"], timers["occupancy_ns"], *timers["last_pod_events_ns"].values())
+        if latest_ns > round_up_to_tick(self._kernel.now_ns):
+            return
         for name, time_ns in timers["last_pod_events_ns"].items():
             if name in self._view.nodes:
                 self._view.columns.changed_ns_N[self._view.nodes[name].row] = time_ns
