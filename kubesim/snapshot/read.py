@@ -6,6 +6,7 @@ from pathlib import Path
 from traceback import walk_tb
 
 from kubesim.api.documents import value_at
+from kubesim.api.errors import ApiError
 from kubesim.api.files import source_name
 from kubesim.api.meta import key_of
 from kubesim.api.streams import InputReader
@@ -93,6 +94,8 @@ def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
         yield
     except SnapshotError:
         raise
+    except ApiError as error:  # such as when the apiserver creates a built-in object, whose stored version was renamed
+        raise SnapshotError(f"{snapshot.source}: the objects cannot be restored; check their names and namespaces: {error}") from error
     except (LookupError, TypeError, AttributeError, ValueError, RecursionError, StopIteration) as error:
         what = f"it lacks the field {error}" if isinstance(error, KeyError) else str(error)
         raise SnapshotError(f"{snapshot.source}: {_guess_malformed_object(error)} cannot be restored: {what}") from error

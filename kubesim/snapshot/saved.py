@@ -101,7 +101,18 @@ def _read_cluster(snapshot: Snapshot, header: Object) -> None:
     snapshot.external_admission = header.get("external_admission", [])  # earlier releases did not write it
     snapshot.simulated_pressure = header.get("simulated_pressure", {})
     snapshot.autoscaler_timers = header.get("autoscaler_timers", {})
+    if snapshot.autoscaler_timers != {} and not _are_valid_timers(snapshot.autoscaler_timers):
+        expected = "whole nanoseconds in loop_ns, occupancy_ns and, by node, last_pod_events_ns"
+        raise SnapshotError(f"{snapshot.source}: {HEADER}.autoscaler_timers is damaged; expected {expected}. Remove it to start them anew")
     if release := header.get("release"):  # up to 0.6.0, every cluster had the default one
         without_gates = Release(**release | {"gates": ()})
         snapshot.release = without_gates.with_gates(dict(release["gates"]))  # JSON has turned their tuples into lists
     snapshot.kinds = None if header["kinds"] is None else set(header["kinds"])
+
+
+def _are_valid_timers(timers: object) -> bool:
+    """Whether a value has the form of Karpenter's ``saved_timers``."""
+    if not isinstance(timers, dict) or not isinstance(timers.get("last_pod_events_ns"), dict):
+        return False
+    times = (timers.get("loop_ns"), timers.get("occupancy_ns"), *timers["last_pod_events_ns"].values())
+    return all(type(each) is int and abs(each) < 2**63 for each in times)

@@ -1,5 +1,6 @@
 """Saved clusters."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -126,3 +127,35 @@ def test_the_error_for_the_logs_of_an_ended_pod_names_the_saved_file(tmp_path):
     name = cluster.list("Pod")[0]["metadata"]["name"]
     with pytest.raises(ValueError, match="is on no node .* a saved cluster or a dump keeps no logs or files"):
         Cluster.load(tmp_path / "saved.json").logs(name)
+
+
+TIMERS = {"loop_ns": 0, "occupancy_ns": 0, "last_pod_events_ns": {"node-1": 0}}
+
+
+@pytest.mark.parametrize(
+    "timers",
+    [
+        [],
+        {"loop_ns": 0},
+        TIMERS | {"loop_ns": "0"},
+        TIMERS | {"occupancy_ns": 2**63},
+        TIMERS | {"last_pod_events_ns": [0]},
+        TIMERS | {"last_pod_events_ns": {"node-1": None}},
+    ],
+)
+def test_damaged_timers_of_an_autoscaler_are_refused(timers, tmp_path):
+    path = tmp_path / "saved.json"
+    Cluster(nodes=1).save(path)
+    document = json.loads(path.read_text())
+    document["kubesim"]["autoscaler_timers"] = timers
+    path.write_text(json.dumps(document))
+    with pytest.raises(SnapshotError, match="autoscaler_timers is damaged"):
+        Cluster.load(path)
+
+
+def test_a_saved_cluster_that_cannot_start_with_its_names_is_refused(tmp_path):
+    path = tmp_path / "saved.json"
+    Cluster(nodes=1).save(path)
+    path.write_text(path.read_text().replace('"namespace":"default"', '"namespace":"défaut"'), encoding="utf-8")
+    with pytest.raises(SnapshotError, match=r"check their names.*Service"):
+        Cluster.load(path)
