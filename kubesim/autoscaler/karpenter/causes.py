@@ -65,7 +65,7 @@ RULES = (
 )
 
 
-class _Waiving(Relaxations):
+class _WaivingRelaxations(Relaxations):
     """Gives the Pods of a node the variants that they would have without some rules."""
 
     waives_rules = True
@@ -73,7 +73,7 @@ class _Waiving(Relaxations):
     def __init__(self, original: Relaxations, node: Node, rules: Sequence[PodRule]) -> None:
         super().__init__(original.view, original.respects_preferences, original.has_soft_taints)
         self.waives_anti_affinity = ANTI_AFFINITY in rules
-        self._stand_ins: dict[Pod, Pod] = {}
+        self._stand_ins: dict[Pod, Pod] = {}  # for each Pod that has one of the rules, a copy without them
         for pod in node.movable.values():
             obj = pod.unbound_info().obj
             spec = obj["spec"]
@@ -94,22 +94,23 @@ def blamed_rules(node: Node, relaxations: Relaxations, can_go: Callable[[Relaxat
 
     ``can_go`` simulates the node's consolidation with other ``relaxations`` than Karpenter's own.
     """
-    owners = {rule: owner for rule in RULES if (owner := _owner(rule, node))}
+    # For each rule that is in play, the text that says whose rule it is.
+    sources = {rule: source for rule in RULES if (source := _first_pod_with(rule, node))}
     if relaxations.view.table.index_of_pods.counts_by_term:  # anti-affinity also keeps out the Pods that it selects
-        owners.setdefault(ANTI_AFFINITY, "Pods on other nodes")
-    blamed = [rule for rule in owners if relaxations.respects_preferences or not rule.is_preference]
-    if not blamed or not can_go(_Waiving(relaxations, node, blamed)):
+        sources.setdefault(ANTI_AFFINITY, "Pods on other nodes")
+    blamed = [rule for rule in sources if relaxations.respects_preferences or not rule.is_preference]
+    if not blamed or not can_go(_WaivingRelaxations(relaxations, node, blamed)):
         return ""
-    # Clear each rule that the others suffice without. Preferences come last, so that they remain if either kind would do.
+    # Stop blaming a rule if waiving only the others frees the node too. Preferences are tried last, so they get the blame in a tie.
     for rule in list(blamed):
         others = [each for each in blamed if each != rule]
-        if others and can_go(_Waiving(relaxations, node, others)):
+        if others and can_go(_WaivingRelaxations(relaxations, node, others)):
             blamed = others
-    text = " and ".join(f"the {rule.name} of {owners[rule]}" for rule in blamed)
+    text = " and ".join(f"the {rule.name} of {sources[rule]}" for rule in blamed)
     return text + PREFERENCE_NOTE if any(rule.is_preference for rule in blamed) else text
 
 
-def _owner(rule: PodRule, node: Node) -> str:
+def _first_pod_with(rule: PodRule, node: Node) -> str:
     """Name the first of a node's Pods that has a rule, or return ""."""
     keys = [pod.info.key for pod in node.movable.values() if rule.without(pod.obj["spec"]) != pod.obj["spec"]]
     return f"Pod {min(keys)}" if keys else ""

@@ -34,7 +34,7 @@ class Draws:
         for key in keys:
             if key in self._values:
                 name, field, _ = key
-                setattr(_own(partly_drawn, name), field, self._values[key])
+                setattr(_unshared(partly_drawn, name), field, self._values[key])
         sampled = partly_drawn.sample(stream)
         self._values = {(name, field, distribution): getattr(sampled.of(name), field) for name, field, distribution in keys}
         return sampled
@@ -52,6 +52,6 @@ def _keys_of(behaviour: PodBehaviour, pod: Object) -> Iterator[_Key]:
                 yield name, field, Distribution(value.kind, tuple(value.values), tuple(value.shares))
 
 
-def _own(behaviour: PodBehaviour, name: str) -> ContainerBehaviour:
-    """Return the behaviour of a container, which it shares with no other."""
+def _unshared(behaviour: PodBehaviour, name: str) -> ContainerBehaviour:
+    """Return the behaviour of a container. One that had the default gets a copy, so that it can be edited alone."""
     return behaviour.default if name == DEFAULT else behaviour.by_container.setdefault(name, behaviour.default.copy())

@@ -32,10 +32,8 @@ def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
     if not traffic_memory_bytes:
         return curves
     base_curve = curves.get(MEMORY, NO_USAGE)
-    return {
-        **curves,
-        MEMORY: base_curve._replace(points=tuple((time_ns, amount + traffic_memory_bytes) for time_ns, amount in base_curve.points)),
-    }
+    raised_points = tuple((time_ns, amount + traffic_memory_bytes) for time_ns, amount in base_curve.points)
+    return {**curves, MEMORY: base_curve._replace(points=raised_points)}
 
 
 def track_usage(worker: PodContext, container: Container) -> None:
@@ -49,14 +47,24 @@ def track_usage(worker: PodContext, container: Container) -> None:
         node.ensure_monitor().begin(worker, parsed.index, container.started_ns, curves, volumes)
 
 
-class _Cgroup(NamedTuple):
-    """The running containers that share a memory limit, with their curves. ``name`` is that of a container, or ``WHOLE_POD``."""
+class _Member(NamedTuple):
+    """A running container, and its memory usage over the time since its start."""
 
-    name: str
-    members: list[tuple[Container, Curve]]
+    container: Container
+    curve: Curve
 
     def used_bytes(self, time_ns: int) -> int:
-        return sum(curve.at(max(time_ns - container.started_ns, 0)) for container, curve in self.members)
+        return self.curve.at(max(time_ns - self.container.started_ns, 0))
+
+
+class _Cgroup(NamedTuple):
+    """The running containers that share a memory limit. ``name`` is that of a container, or ``WHOLE_POD``."""
+
+    name: str
+    members: list[_Member]
+
+    def used_bytes(self, time_ns: int) -> int:
+        return sum(member.used_bytes(time_ns) for member in self.members)
 
     def breaks_after(self, time_ns: int) -> list[int]:
         """Return the later times at which the slope of the usage changes."""
@@ -65,8 +73,7 @@ class _Cgroup(NamedTuple):
 
     def largest(self, time_ns: int) -> Container:
         """Return the container that uses the most memory."""
-        container, _ = max(self.members, key=lambda member: self._replace(members=[member]).used_bytes(time_ns))
-        return container
+        return max(self.members, key=lambda member: member.used_bytes(time_ns)).container
 
 
 def _cgroups(worker: PodContext) -> Iterator[_Cgroup]:
@@ -75,8 +82,9 @@ def _cgroups(worker: PodContext) -> Iterator[_Cgroup]:
     for container in worker.state.containers:
         name = container.parsed.name
         if container.status == RUNNING and (curve := usage_curves(worker, name).get(MEMORY)):
-            members.append((container, curve))
-            yield _Cgroup(name, [(container, curve)])
+            member = _Member(container, curve)
+            members.append(member)
+            yield _Cgroup(name, [member])
     if members:
         yield _Cgroup(WHOLE_POD, members)
 
@@ -107,7 +115,8 @@ def limit_decrease_error(worker: PodContext) -> str:
     parsed, now_ns = worker.state.parsed, worker.node.kernel.now_ns
     allocated = resources_by_name(parsed.spec)
     errors = []
-    for cgroup in sorted(_cgroups(worker), key=lambda each: each.name != WHOLE_POD):
+    pod_first = sorted(_cgroups(worker), key=lambda each: each.name != WHOLE_POD)
+    for cgroup in pod_first:
         old_limit = _cgroup_limit(parsed.applied, cgroup.name)
         new_limit = _cgroup_limit(allocated, cgroup.name)
         used_bytes = cgroup.used_bytes(now_ns)
