@@ -45,6 +45,7 @@ THEMES = {
     "an overtaken job keeps its reservation": Theme(["quotas", "crowded"], "conservative", 3),
     "borrowers leave every reservation": Theme(["quotas", "borrowing", "crowded"], "conservative", 205),
     "a job that is kept out reserves nothing": Theme(["endless", "crowded"], "backfill", 7),
+    "a job that was given up keeps to its quota": Theme(["quotas", "endless", "priorities"], None, 500101),
     "left room is used": Theme(["selectors"], "srtf", 10),
     "a gang may be too large for its largest Pod": Theme(["unequal"], "fifo", 10),
     "a reservation is packed": Theme(["unequal"], "conservative", 6),

@@ -112,6 +112,15 @@ def test_a_job_beyond_its_quota_takes_no_reservation(replay):
     assert starts(replay(jobs, [8], queue="backfill", quotas={"*": {"cpu": 6}}))["long"] == 2
 
 
+@pytest.mark.parametrize("queue", ["fifo", "backfill"])
+def test_jobs_that_the_queue_has_given_up_start_within_their_quota(replay, queue):
+    """Nothing will make room for "first" and "second", until "urgent" preempts the service."""
+    jobs = [job("service", 0, None, cpu=8, owner="x"), job("first", 1, 100, cpu=2, owner="a"), job("second", 2, 100, cpu=2, owner="a")]
+    jobs.append(job("urgent", 50, None, cpu=1, owner="x", priority=5))
+    started = starts(replay(jobs, [8], queue=queue, quotas={"a": {"cpu": 3}}))
+    assert (started["first"], started["second"]) == pytest.approx((50, 150), abs=2)
+
+
 def test_a_borrower_leaves_the_reserved_quota_of_the_cohort(replay):
     jobs = [job("first", 0, 100, cpu=4, owner="x"), job("wide", 1, 100, cpu=5, owner="a"), job("long", 2, 1000, cpu=2, owner="b")]
     results = replay(jobs, [8], queue="backfill", quotas={"a": {"cpu": 5}, "b": {"cpu": 1}}, borrowing=True)

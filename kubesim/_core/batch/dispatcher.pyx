@@ -436,6 +436,9 @@ cdef class Dispatcher(PolledQueue):
         self.has_suspended = False
         self.process_ends()
         cdef list offered = self.fitting_forbidden_units() if self.forbidden else None
+        if offered and not self.strategy.suspends:
+            self.queue_again(offered)
+            offered = None
         if not self.jobs.queued_count and not self.strategy.allocates and not offered:
             self.end_warm_start()
             return self.show_demand()
@@ -550,16 +553,17 @@ cdef class Dispatcher(PolledQueue):
         """Stop waiting for a unit. Its Pods are created, so that the scheduler reports why they do not fit.
 
         A queue that suspends forbids the scheduler to place them later, or to preempt for them. Otherwise each would undo what the other
-        has done. The queue starts such a unit itself, once there is room.
+        has done. So does a queue with quotas, which the scheduler does not know. The queue starts such a unit itself, once there is room.
         """
-        cdef bint forbids = self.strategy.suspends and may_fit_later and not self.strategy.fit.fits_now(unit)
+        cdef bint forbids = (self.strategy.suspends or self.quota is not None) and may_fit_later and not self.strategy.fit.fits_now(unit)
         cdef bint stays_forbidden = forbids and unit in self.forbidden  # it had got its place in the queue back
         if self.jobs.state_P[unit] == WAITING and not stays_forbidden:
             self.release(unit, None)
         if forbids:
             # A plugin's trial asks the scheduler, so an end that the scheduler has yet to see counts as a later change.
             self.forbidden[unit] = self.change_count - (self.now_ns() < self.end_seen_ns)
-            self.strategy.keep_in_order(unit)
+            if self.strategy.suspends:
+                self.strategy.keep_in_order(unit)
             self.player.forbid_placement(unit)
         self.set_state(unit, GIVEN_UP)
 
@@ -573,6 +577,13 @@ cdef class Dispatcher(PolledQueue):
             if change_count != self.change_count and self.strategy.fit.fits_now(unit):
                 units.append(unit)
         return units
+
+    cdef int queue_again(self, list units) except -1:
+        """Give forbidden units their places back. A queue that does not suspend can do that, since they then displace no job."""
+        for unit in units:
+            if self.jobs.state_P[unit] == GIVEN_UP:
+                self.set_state(unit, WAITING)
+        return 0
 
     cdef int allow_placement(self, Py_ssize_t unit) except -1:
         del self.forbidden[unit]

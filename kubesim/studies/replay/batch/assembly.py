@@ -133,7 +133,7 @@ def attach_queue(
         nodes.on_change += [stalls.on_nodes_change, dispatcher.on_nodes_change]
         _watch_nodes(player, nodes, config.watch_latency_ns)
         _watch_scheduler(player, nodes, dispatcher, config.watch_latency_ns)
-    if queue.suspend and nodes.has_other_pods:
+    if (queue.suspend or quota is not None) and nodes.has_other_pods:
         _retry_forbidden_units(player, nodes, config.watch_latency_ns)
     time_slices = None
     if queue.suspend and timing.interval_ns and timing.reorders_each_pass:
@@ -240,7 +240,7 @@ def _may_preempt(player: Player, has_other_pods: bool) -> Bools:
 
 
 def _retry_forbidden_units(player: Player, nodes: QueueNodes, latency_ns: int) -> None:
-    """Retry the units that a suspending queue has given up, after each change that may let them preempt Pods from outside the trace."""
+    """Retry the units that the queue has given up and forbidden, after each change that may let them preempt Pods from outside the trace."""
 
     def on_pod_end(pod: int, state: int) -> None:
         player.kernel.at(player.kernel.now_ns + latency_ns, player.retry_forbidden, priority=PRIORITY_LAST - 1)

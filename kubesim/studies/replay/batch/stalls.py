@@ -4,7 +4,7 @@ A *unit* is a gang, or one Pod of any other job. It is *stalled* if it does not 
 queue then does one of two things with it:
 
 - If no more nodes can come, the queue *gives up*. It creates the unit's Pods, so that the scheduler reports why they do not fit. If
-  room appears after all, the scheduler places them. But if the queue suspends jobs, only the queue may start them.
+  room appears after all, the scheduler places them. But if the queue suspends jobs or has quotas, only the queue may start them.
 - If an autoscaler may add nodes, or failed nodes may return, the unit keeps its place for a while. Then it is *parked*: it leaves the
   queue, and gets its place back once the nodes can hold it.
 
