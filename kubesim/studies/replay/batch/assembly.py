@@ -240,7 +240,7 @@ def _may_preempt(player: Player, has_other_pods: bool) -> Bools:
 
 
 def _retry_forbidden_units(player: Player, nodes: QueueNodes, latency_ns: int) -> None:
-    """Retry the units that the queue has given up and forbidden, after each change that may let them preempt Pods from outside the trace."""
+    """Retry the units that the queue has forbidden, after each change that may let them preempt Pods from outside the trace."""
 
     def on_pod_end(pod: int, state: int) -> None:
         player.kernel.at(player.kernel.now_ns + latency_ns, player.retry_forbidden, priority=PRIORITY_LAST - 1)
