@@ -38,7 +38,7 @@ def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes
 
 def share_warnings(queue: BatchQueue, trace: Trace, nodes: QueueNodes) -> Iterator[str]:
     """Yield warnings about weights without effect, and about a trace whose jobs the shares cannot tell apart."""
-    owners = {trace.owners[owner] for owner in np.flatnonzero(np.bincount(trace.owner_J))}
+    owners = {trace.owners[owner] for owner in np.flatnonzero(np.bincount(trace.owner_J)).tolist()}
     if absent := [owner for owner in queue.weights or () if owner != WILDCARD_OWNER and owner not in owners]:
         yield f"weights: the trace has no jobs of {', '.join(absent)}"
     if not any(owners):
