@@ -10,7 +10,7 @@ import click
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
 from kubesim.cli.progress import ReplayProgress, status_text
-from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings, report_option
+from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings, report_option, truncate_rows
 
 if TYPE_CHECKING:
     from kubesim.results import Results, Table
@@ -127,7 +127,7 @@ def _print_results(results: "Results", answer: str, footer: str) -> None:
     # The tables about jobs are shown only if they say something that the metrics about Pods do not.
     has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["attempts"] > metrics["pods"]
     has_jobs = has_jobs or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
-    jobs = [replace(each, rows=each.rows[:OWNERS_MAX]) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
+    jobs = [truncate_rows(each, OWNERS_MAX) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
     tables = [  # a Section is (title, column headers, rows)
         Section("", ("", ""), sections.figures(metrics, metric_names)),
         *jobs,

@@ -117,10 +117,11 @@ def print_report(answer: str, sections: Iterable["Section"], headings: bool = Fa
 
     is_terminal = sys.stdout.isatty()
     width = max(shutil.get_terminal_size().columns, WIDTH_MIN) if is_terminal else WIDTH
-    click.echo(render(answer, [_truncate_rows(section, rows_max) for section in sections], width, headings, is_terminal), nl=False)
+    click.echo(render(answer, [truncate_rows(section, rows_max) for section in sections], width, headings, is_terminal), nl=False)
 
 
-def _truncate_rows(section: "Section", rows_max: int | None) -> "Section":
+def truncate_rows(section: "Section", rows_max: int | None) -> "Section":
+    """Return the section with at most ``rows_max`` rows, and a note that counts the others."""
     if rows_max is None or len(section.rows) <= rows_max:
         return section
     more = f"... and {len(section.rows) - rows_max:,} more; --json has all. {section.text}"

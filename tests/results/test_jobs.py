@@ -4,6 +4,7 @@ import pytest
 from pytest import approx
 
 from kubesim import Comparison, Results, compare, replay
+from kubesim.cli.main import main
 
 NODE = [{"cpu": 4, "memory": "16Gi", "price": 36}]
 FIELDS = ("name", "owner", "arrival", "duration", "cpu", "instances", "priority", "time_limit")
@@ -73,3 +74,13 @@ def test_a_comparison_has_each_owners_metrics(tmp_path):
     assert lost[1::2] == [("a", "better"), ("b", "same")]
     assert Comparison.load(tmp_path).owners == comparison.owners
     assert "Jobs by owner" in [section.heading for section in comparison.report().sections]
+
+
+@pytest.mark.parametrize(("owners", "notes"), [(10, []), (12, ["... and 2 more; --json has all."])])
+def test_the_command_counts_the_owners_that_it_leaves_out(tmp_path, capsys, owners, notes):
+    path = tmp_path / "jobs.csv"
+    path.write_text("arrival,duration,cpu,owner\n" + "".join(f"0,10,8,team-{number}\n" for number in range(owners)))
+    assert main(["replay", str(path), "--nodes=1", "--queue=drf"]) == 0
+    printed = capsys.readouterr().out
+    assert printed.count("team-") == 10
+    assert [line for line in printed.splitlines() if line.startswith("...")] == notes
