@@ -57,11 +57,17 @@ def test_each_command_passes_the_arguments(command, is_enabled, tmp_path, points
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("enables_first", "expected"), [(False, {"1", "2"}), (True, {"1"})])
-def test_compare_adds_a_plugin_to_configurations_only_if_none_enables_it(enables_first, expected, tmp_path, points_seen):
+@pytest.mark.parametrize(
+    ("enables_first", "second_points", "plugin_variants", "expected"),
+    [(False, 1, ["Bonus"], {"1"}), (False, 2, ["Bonus", "Bonus 2"], {"1", "2"}), (True, 2, [], {"1"})],
+)
+def test_a_plugin_that_no_configuration_enables_is_a_variant(
+    enables_first, second_points, plugin_variants, expected, tmp_path, points_seen, capsys
+):
     write_config(tmp_path / "first.json", 1, enables_first)
-    write_config(tmp_path / "second.json", 2, is_enabled=False)
+    write_config(tmp_path / "second.json", second_points, is_enabled=False)
     assert points_seen(f"{COMPARE} --scheduler-config=first.json --scheduler-config=second.json") == expected
+    assert json.loads(capsys.readouterr().out)["variants"] == ["first", "second", *plugin_variants]
 
 
 def test_the_arguments_of_a_disabled_plugin_do_not_make_profiles_differ():
