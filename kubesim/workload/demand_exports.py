@@ -7,7 +7,10 @@ EXPECTED = "a list of rows, columns by name, or the answer of a Prometheus range
 # ``get-metric-data`` gives no unit. Its default label is the metric's name, perhaps after the dimensions. These names are percentages
 # in EC2, ECS, Container Insights and the CloudWatch agent.
 _PERCENTAGE = re.compile(r"(cpu|memory)_?(utilization|reservation|reserved_capacity)|mem_\w+_percent|cpu_usage_(active|idle|user|system)")
-_CONVERTED = re.compile(r"cores|vcpu|bytes|\*")  # the label of an expression that has made an amount of a percentage
+# The label of an expression that has made an amount of a percentage has a product or a unit. Other signs count only after the metric's
+# name, since a dimension such as "core-api" or "app/1" precedes it.
+_CONVERSION = re.compile(r"\*|\b(cores|vcpus?|bytes)\b")
+_CONVERSION_AFTER_NAME = re.compile(r"core|vcpu|bytes|seconds|(/|\bx)\s*\d")
 
 
 def columns_of(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
@@ -37,7 +40,11 @@ def _columns(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
 
 
 def _is_percentage(label: str) -> bool:
-    return bool(_PERCENTAGE.search(label.lower())) and not _CONVERTED.search(label.lower())
+    label = label.lower()
+    name = _PERCENTAGE.search(label)
+    if name is None:
+        return False
+    return not _CONVERSION.search(label) and not _CONVERSION_AFTER_NAME.search(label, name.end())
 
 
 def _single_series(series: list[Any], source: str) -> Any:

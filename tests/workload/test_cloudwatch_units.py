@@ -60,3 +60,17 @@ def test_a_custom_metric_keeps_its_numbers(text, value_of):
 )
 def test_other_numbers_are_cores(text, value_of):
     assert value_of("cpu", text) == 45
+
+
+@pytest.mark.parametrize(
+    "label",
+    ["CPUUtilization / 100", "CPUUtilization x 0.04", "4 * CPUUtilization", "CPUUtilization (core)", "cpu_usage_user_seconds_total"],
+)
+def test_the_label_of_a_conversion_is_no_percentage(label, value_of):
+    assert value_of("cpu", data(label)) == 45
+
+
+@pytest.mark.parametrize("dimension", ["core-api", "scores", "app/1"])
+def test_a_dimension_is_no_conversion(dimension, value_of):
+    with pytest.raises(ValueError, match="a percentage does not say of what"):
+        value_of("cpu", data(f"{dimension} CPUUtilization"))
