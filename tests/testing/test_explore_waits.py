@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.testing import builders, explore
-from tests.testing.controllers.kit import definition, ensure, for_site, job, set_status, site, story, violation
+from tests.testing.controllers.kit import definition, ensure, for_site, job, make, set_status, site, story, violation
 
 pytestmark = pytest.mark.slow
 
@@ -53,6 +53,27 @@ def test_a_job_that_is_repeated_after_its_ttl_is_no_missing_watch(fault):
 def test_the_former_name_of_a_repeated_job_is_still_accepted():
     coverage = explore(waiting(migrating(3 * 3600), "1m", "4h"), accept="missing-watch/Job/default/migrate", **RESTARTS)
     assert coverage.accepted == {"end-state/Job/default/migrate/extra": 1}
+
+
+def test_an_accepted_repeated_job_hides_no_missing_watch():
+    @for_site
+    def copy(client, obj):
+        source = client.get("ConfigMap", "source")
+        if source:
+            ensure(client, make("ConfigMap", "copy", obj, data=source["data"]))
+
+    def reconcile(client, namespace, name):
+        migrating(3 * 3600)(client, namespace, name)
+        copy(client, namespace, name)
+
+    def scenario(cluster):
+        waiting(reconcile, "1m", "4h")(cluster)
+        cluster.apply(make("ConfigMap", "source", data={"a": "1"}))
+        cluster.run_for("1m")
+
+    found = violation(scenario, accept="missing-watch/Job/default/migrate", **RESTARTS)
+    assert found.name == "missing-watch/ConfigMap/default/copy+Job/default/migrate"
+    assert f"hint: {REPEATED_JOB}" in str(found)
 
 
 def test_a_repeated_job_that_expires_again_is_a_warning():

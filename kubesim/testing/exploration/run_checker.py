@@ -37,6 +37,7 @@ from kubesim.testing.exploration.repeats import without_repeats
 from kubesim.testing.exploration.run import Run, Setup, played
 from kubesim.testing.exploration.side_runs import CERTAIN_FAILURES, side_unchecked, side_warnings
 from kubesim.testing.exploration.step_states import StepStates
+from kubesim.testing.exploration.undone_work import Undoing
 from kubesim.testing.search.contract import Evidence, Subject
 from kubesim.testing.search.difference import Difference, shared
 from kubesim.testing.search.errors import ended_threads, set_aside
@@ -301,11 +302,12 @@ class RunChecker(Subject):
         symptom = symptoms.symptom_of(differences, kinds)
         state = f"the state after step {reference.setup.step_limit}" if reference.setup.step_limit else "the end state"
         missed = reference.missed_changes  # what a mere restart of the controller changes at the end of the run without faults
-        # A watch is no remedy if the restart undoes the work of a built-in controller. The run with the fault is then the wrong one.
-        undoings = reference.undoings(run)
-        undone = [each for each in missed if any(undoing.explains(each) for undoing in undoings)]
-        missed = [each for each in missed if each not in undone]
         wrong = [each for each in differences if not _undoes_one_of(each, missed)]
+        alias = ""
+        # A watch is no remedy if the restart only undoes the work of a built-in controller. The run with the fault is then the wrong one.
+        if not wrong and _are_explained(missed, reference.undoings(run)):
+            wrong = differences
+            alias = MISSING_WATCH
         if not wrong:  # the fault has changed only what a restart changes too
             summary = (
                 f"without faults, {state} is outdated: a mere restart changes it, so the controller lacks a watch for what it depends on"
@@ -321,7 +323,7 @@ class RunChecker(Subject):
         else:
             summary = f"{state} differs from that of the run without faults"
         places = symptoms.places_of(wrong, kinds)
-        return Finding("end-state", summary, wrong, symptom=symptom, places=places, alias=MISSING_WATCH if undone else "")
+        return Finding("end-state", summary, wrong, symptom=symptom, places=places, alias=alias)
 
     def _check_history(self, run: Run) -> Finding | None:
         """Check what no state shows: commands, and the earlier values of generated fields."""
@@ -358,6 +360,11 @@ def _evidence_against_kopf(run: Run) -> Evidence:
     """A bug of the operator framework kopf is only a doubt, since the user cannot fix it."""
     name = run.trace.kopf.known_failure
     return Evidence(doubts=[Finding(name, frameworks.EXPLANATIONS[name])])
+
+
+def _are_explained(differences: Sequence[Difference], undoings: Sequence[Undoing]) -> bool:
+    """Whether each difference can come from one of the ``undoings``."""
+    return all(any(undoing.explains(each) for undoing in undoings) for each in differences)
 
 
 def _undoes_one_of(difference: Difference, others: Sequence[Difference]) -> bool:
