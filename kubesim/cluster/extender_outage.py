@@ -1,8 +1,9 @@
 """Let a wait for convergence end although an extender is down. As upstream, the scheduler retries each of its Pods for ever.
 
-An extender may recover at any retry, so the wait first runs for an hour, or until just before its timeout. After that, it ends once nothing
-is left but those retries, and each Pod has failed once more: the last of the other work may have been a callback that mends the extender.
-The scheduler's timer then becomes a background timer until it fires, so that the cluster counts as converged.
+An extender may recover at any retry, so the wait is patient: it runs hour by hour until the scheduler has had ``ERRORS_MAX`` errors, as a
+replay does, or until just before its timeout. After that, it ends once nothing is left but those retries, and each Pod has failed once
+more: the last of the other work may have been a callback that mends the extender. The scheduler's timer then becomes a background timer
+until it fires, so that the cluster counts as converged.
 """
 
 from collections.abc import Callable
@@ -11,8 +12,8 @@ from kubesim.api.problems import Problem
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.scheduler import ExtenderFailure, Scheduler, extender_failures
+from kubesim.scheduler.loop.error_streak import ERRORS_MAX
 
-PATIENCE_NS = HOUR
 MARGIN_NS = 2 * SECOND  # retries come at whole seconds, so this has a moment at which none of their writes is in flight
 
 
@@ -26,7 +27,8 @@ class ExtenderPatience:
         self._plane = plane
         self._kernel = plane.kernel
         self._until_ns = until_ns
-        self._patience_end_ns = min(self._kernel.now_ns + PATIENCE_NS, until_ns - MARGIN_NS)
+        self._last_moment_ns = until_ns - MARGIN_NS
+        self._patience_end_ns = min(self._kernel.now_ns + HOUR, self._last_moment_ns)
         self._run_until_idle = run_until_idle
         self._drive = drive
         self._failing_pods: list[str] = []
@@ -36,10 +38,20 @@ class ExtenderPatience:
         """Run until the control plane is idle, or has nothing to do but retries at an extender that is down."""
         if scheduler := _scheduler_of(self._plane):
             scheduler.batches.await_timer()  # an earlier wait may have given up on it
-        self._run_until_idle(max(self._patience_end_ns, self._kernel.now_ns))
-        if self._kernel.now_ns >= self._patience_end_ns:  # otherwise it is idle, or the run was stopped
-            self._failing_pods = []
-            self._drive(self._until_ns, predicate=lambda: self._plane.is_settled or self._try_to_give_up())
+        while True:
+            self._run_until_idle(max(self._patience_end_ns, self._kernel.now_ns))
+            if self._kernel.now_ns < self._patience_end_ns:  # it is idle, or the run was stopped
+                return
+            if not self._may_wait_longer():
+                break
+            self._patience_end_ns = min(self._kernel.now_ns + HOUR, self._last_moment_ns)
+        self._failing_pods = []
+        self._drive(self._until_ns, predicate=lambda: self._plane.is_settled or self._try_to_give_up())
+
+    def _may_wait_longer(self) -> bool:
+        scheduler = _scheduler_of(self._plane)
+        error_count = 0 if scheduler is None else scheduler.errors.count
+        return error_count < ERRORS_MAX and self._kernel.now_ns < self._last_moment_ns
 
     def _try_to_give_up(self) -> bool:
         """Stop awaiting the retries if they are all that is left. Return whether the control plane is now idle."""
@@ -60,7 +72,7 @@ class ExtenderPatience:
         if pods != self._failing_pods:
             self._failing_pods = pods
             self._alone_since_ns = now_ns
-        return now_ns >= self._until_ns - MARGIN_NS or all(each.time_ns > self._alone_since_ns for each in failures)
+        return now_ns >= self._last_moment_ns or all(each.time_ns > self._alone_since_ns for each in failures)
 
 
 def has_own_error_limit(plane: ControlPlane) -> bool:

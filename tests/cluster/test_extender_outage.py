@@ -7,11 +7,13 @@ from hypothesis import strategies as st
 from kubesim import Cluster, NotConverged
 from kubesim.cli.convergence import converge
 from kubesim.kernel.time import HOUR
+from kubesim.scheduler.loop.error_streak import ERRORS_MAX
 from kubesim.testing import builders
 from tests.property.controllers.other_clients import refuse
 
 pytestmark = pytest.mark.slow
 
+CALLS_PER_HOUR_MAX = 450  # for one Pod, whose back-off is about 10 s
 OUTAGE = "Pending, since a call fails at each retry: connection refused"
 QUOTA = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "pods"}, "spec": {"hard": {"pods": "1"}}}
 
@@ -60,7 +62,8 @@ def test_the_wait_returns_and_the_retries_go_on(verb, control_planes, timeout_se
         [warning] = cluster.run_until_converged(f"{timeout_seconds}s").warnings
         assert OUTAGE in str(warning)
         assert cluster.converged
-        assert cluster.virtual_seconds - start_seconds <= min(timeout_seconds, 3600 + 15)
+        assert cluster.virtual_seconds - start_seconds <= timeout_seconds
+        assert extender.call_count <= ERRORS_MAX + len(pauses) * CALLS_PER_HOUR_MAX
         assert set(phases(cluster).values()) == {"Pending"}
         call_count = extender.call_count
         cluster.run_for("12s")
@@ -80,7 +83,7 @@ def test_an_extender_that_is_mended_is_awaited(way):
     cluster = extender.cluster
     cluster.apply(builders.pod("web"))
     if way == "by itself":
-        extender.mended_seconds = 3000
+        extender.mended_seconds = 2 * 3600
     elif way == "between two waits":
         cluster.run_until_converged().warnings.clear()
         extender.mend()
