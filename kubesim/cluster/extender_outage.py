@@ -14,11 +14,11 @@ from kubesim.kernel.time import HOUR, SECOND
 from kubesim.scheduler import ExtenderFailure, Scheduler, extender_failures
 from kubesim.scheduler.loop.error_streak import ERRORS_MAX
 
-MARGIN_NS = 2 * SECOND  # retries come at whole seconds, so this has a moment at which none of their writes is in flight
+MARGIN_NS = 2 * SECOND  # the time left for giving up; retries come at whole seconds, so it includes a moment without a write in flight
 
 
 class ExtenderPatience:
-    """One call of ``run_until_converged``, which ends at ``until_ns`` at the latest.
+    """Decides when one call of ``run_until_converged`` stops awaiting an extender. The call ends at ``until_ns`` at the latest.
 
     ``run_until_idle(time_ns)`` runs until the control plane is idle, and ``drive(time_ns, predicate=...)`` until a condition holds.
     """

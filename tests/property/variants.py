@@ -1,10 +1,10 @@
-"""Values that differ in one choice. A cache whose key lacks a field, or a ranking's last criterion, shows only on such a pair."""
+"""Draw values that differ in one choice. Only such a pair reveals a field that a cache's key lacks, or a ranking's wrong last criterion."""
 
 from kubesim.testing.generate.choices import ABSENT, MERGED, OneOf
 
 
 class Variants:
-    """Draws values from a ``template`` with choices. Each choice is kept under its path, so that another changes nothing beside it."""
+    """Draws values from a ``template`` with choices. Each choice is stored under its path, so that changing one leaves all others alone."""
 
     def __init__(self, template, rng):
         self._template = template

@@ -51,13 +51,14 @@ class UndoneWork:
         self._autoscaled_replicas: dict[str, int] = {}  # by uid, while the autoscaler's value is the latest
 
     def on_write(self, user: str, obj: Object, is_by_controller: bool, is_creation: bool) -> None:
-        """Observe a committed write. ``is_by_controller`` means a controller under test."""
+        """Observe a committed write. ``is_by_controller`` says whether a controller under test has made it."""
         uid = meta.uid_of(obj)
         if user == TtlAfterFinishedController.name:
             self._expired_jobs.add(_name_of(obj))
         elif user == HorizontalController.name and _replicas_of(obj) is not None:
             self._autoscaled_replicas[uid] = obj["spec"]["replicas"]
         elif uid in self._autoscaled_replicas and self._autoscaled_replicas[uid] != _replicas_of(obj):
+            # Someone else has overwritten the autoscaler's value.
             del self._autoscaled_replicas[uid]
             if is_by_controller:
                 self.counts[Undoing(RESET_REPLICAS, obj["kind"], _name_of(obj))] += 1

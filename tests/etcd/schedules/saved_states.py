@@ -69,7 +69,7 @@ def content_of_snapshot(snapshot: Snapshot) -> dict[str, Any]:
 
 
 class Committed(NamedTuple):
-    """What holds after one entry."""
+    """The expected state of any member that has applied the log up to one entry."""
 
     term: int
     membership: Membership
@@ -149,7 +149,7 @@ class SavedStateChecks(StepChecks):
                 self.reached[SNAPSHOT_ACROSS_A_CHANGE] += 1
 
     def _check_disk(self, member: Member, seen: Seen) -> Snapshot:
-        """The log on disk has all that Raft counts as durable, whether or not a power failure takes the rest. Return its snapshot."""
+        """Check that the synced log has all that Raft counts as durable, and that no committed entry is wrong. Return its snapshot."""
         disk, storage = member.disk, member.disk.storage
         subject = f"the disk of {member.name}"
         snapshot, entries, hard_state = disk.durable()

@@ -68,7 +68,7 @@ def with_drawn_template(workload, draw):
 def with_drawn_templates(steps):
     """Widen each Pod and template of a lifecycle.
 
-    The draws follow from the first object and from the template itself. So equal templates stay equal, which keeps a rollback one,
+    The draws follow from the first object and from the template itself. So equal templates stay equal, a rollback is still a rollback,
     and nothing changes while hypothesis drops steps.
     """
     seed = crc32(repr(steps[1]).encode())
@@ -98,9 +98,9 @@ def with_drawn_templates(steps):
 
 
 def _placed(template, kind, draw):
-    """Some Pods tolerate every taint, or name their node.
+    """Return the template, now and then with a toleration of every taint or with a ``nodeName``.
 
-    Such a Pod may be rejected or evicted at once. A ReplicaSet or a StatefulSet would then replace it without end, as upstream.
+    Such a Pod may be rejected or evicted at once. ReplicaSets and StatefulSets get neither, since they would replace it without end.
     """
     spec = template["spec"]
     if kind in ("Pod", "Job", "DaemonSet") and "tolerations" not in spec:
@@ -111,7 +111,7 @@ def _placed(template, kind, draw):
 
 
 def with_a_named_container(job_spec, draw):
-    """A rule for exit codes may apply to one container."""
+    """Return a Job's spec in which some failure rules for exit codes apply to only one container."""
     if not job_spec.get("podFailurePolicy"):
         return job_spec
     pod_spec = job_spec["template"]["spec"]

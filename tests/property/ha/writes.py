@@ -20,7 +20,7 @@ def is_object(record):
 
 
 def waits_for_finalizers(obj):
-    """The write that removes the last finalizer of a deleted object removes the object instead."""
+    """Whether finalizers forbid an object's removal. A terminating object is exempt: it goes in the write that drops its last one."""
     return bool(obj["metadata"].get("finalizers")) and "deletionTimestamp" not in obj["metadata"]
 
 

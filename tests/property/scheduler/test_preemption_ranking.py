@@ -53,7 +53,7 @@ def fits(new, others, drawn_node):
 
 
 def plain_candidate(new, drawn_node, budgets):
-    """Return the rank and the victims' names, or None. All Pods of lower priority go, and each returns if it fits."""
+    """Return the rank and the victims' names, or None. All Pods of lower priority are removed, and each is put back if it fits."""
     kept = [task for task in drawn_node["tasks"] if task["priority"] >= new["priority"]]
     if not fits(new, kept, drawn_node):
         return None
