@@ -1,6 +1,6 @@
 """Let a wait for convergence end although an extender is down. As upstream, the scheduler retries each of its Pods for ever.
 
-An extender may recover at any retry, so the wait is patient: it runs hour by hour until the scheduler has had ``ERRORS_MAX`` errors, as a
+An extender may recover at any retry, so the wait is patient: it runs hour by hour until the scheduler has had thousands of errors, as a
 replay does, or until just before its timeout. After that, it ends once nothing is left but those retries, and each Pod has failed once
 more: the last of the other work may have been a callback that mends the extender. The scheduler's timer then becomes a background timer
 until it fires, so that the cluster counts as converged.
@@ -12,7 +12,6 @@ from kubesim.api.problems import Problem
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.scheduler import ExtenderFailure, Scheduler, extender_failures
-from kubesim.scheduler.loop.error_streak import ERRORS_MAX
 
 MARGIN_NS = 2 * SECOND  # the time left for giving up; retries come at whole seconds, so it includes a moment without a write in flight
 
@@ -50,8 +49,8 @@ class ExtenderPatience:
 
     def _may_wait_longer(self) -> bool:
         scheduler = _scheduler_of(self._plane)
-        error_count = 0 if scheduler is None else scheduler.errors.count
-        return error_count < ERRORS_MAX and self._kernel.now_ns < self._last_moment_ns
+        has_many_errors = scheduler is not None and scheduler.errors.has_many_errors
+        return not has_many_errors and self._kernel.now_ns < self._last_moment_ns
 
     def _try_to_give_up(self) -> bool:
         """Stop awaiting the retries if they are all that is left. Return whether the control plane is now idle."""

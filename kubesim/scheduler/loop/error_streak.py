@@ -44,6 +44,11 @@ class ErrorStreak:
         self.may_clear = False
         self.on_endless: Callable[[], object] | None = None
 
+    @property
+    def has_many_errors(self) -> bool:
+        """Whether the streak has enough errors to count as endless, once it has also lasted long enough."""
+        return self.count >= ERRORS_MAX
+
     def add(self, queued: QueuedPod, message: str, framework: Framework) -> None:
         """Count one error of a Pod. ``framework`` has the plugins of its profile."""
         if self._scheduled_count != self._outcomes.scheduled_count:
@@ -60,7 +65,7 @@ class ErrorStreak:
         is_extender_down = any(extender.filter_error == message for extender in framework.extenders)
         self.may_clear = framework.user_code.may_run and not self.is_from_profile and not is_extender_down
         is_lasting = self.is_from_profile or self._kernel.now_ns - self._start_ns >= STREAK_NS_MAX
-        if self.on_endless is not None and self.count >= ERRORS_MAX and is_lasting:
+        if self.on_endless is not None and self.has_many_errors and is_lasting:
             self.on_endless()
 
     def warnings(self) -> list[str]:
