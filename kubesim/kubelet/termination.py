@@ -134,7 +134,8 @@ def advance(state: PodState, now_ns: int, calls: list[Call]) -> None:
 
 def _finish(state: PodState, calls: list[Call]) -> None:
     state.done = True
-    if not state.final_phase or state.reason:  # the Pod was deleted or killed, and did not complete by itself
+    has_completed = state.final_phase and not state.reason  # the Pod was neither deleted nor killed
+    if not has_completed or (state.parsed.has_init and _has_sidecar_in_backoff(state)):
         _mark_waiting_as_terminated(state)
     state.phase = state.final_phase or _phase_after_delete(state)
     state.sandbox = False
@@ -147,8 +148,12 @@ def _finish(state: PodState, calls: list[Call]) -> None:
         calls.append((DELETE,))
 
 
+def _has_sidecar_in_backoff(state: PodState) -> bool:
+    return any(each.parsed.kind == SIDECAR and each.status == WAITING and each.attempt for each in state.containers)
+
+
 def _mark_waiting_as_terminated(state: PodState) -> None:
-    """Give the waiting containers of a killed or deleted Pod a terminated state, as upstream does.
+    """Give the waiting containers of a Pod that has ended a terminated state, as upstream does.
 
     In a deleted Pod, a container in back-off keeps its last exit code. Otherwise a container that should have been running gets exit code
     137 and ContainerStatusUnknown. A regular container should have been running once the Pod is initialized. An init container should have

@@ -72,3 +72,15 @@ def test_a_crash_loop_of_a_dump_gets_its_next_attempt():
     del pod["metadata"]["annotations"]
     cluster = Cluster.from_snapshot([*source.list("Node"), pod], hold=False, start_ns=source.kernel.now_ns)
     assert "running" in statuses(cluster.run_until_converged())[0]["state"]
+
+
+@pytest.mark.parametrize("exit_code, phase", [("0", "Succeeded"), ("1", "Failed")])
+def test_a_sidecar_in_back_off_is_terminated_when_its_pod_completes(exit_code, phase):
+    """Upstream's TerminatePod leaves no container waiting that has run."""
+    pod = failing_pod([("crash-loop", "always 15s"), ("run-for", "8m")], has_sidecar=True)
+    pod["metadata"]["annotations"]["kubesim.dev/exit-code.c1"] = exit_code
+    pod["spec"]["restartPolicy"] = "Never"
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod)
+    assert cluster.run_until_converged().get("Pod", "app")["status"]["phase"] == phase
+    assert [each["state"]["terminated"]["exitCode"] for each in statuses(cluster)] == [137, int(exit_code)]
