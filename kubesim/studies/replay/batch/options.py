@@ -4,8 +4,8 @@ This module also defines the built-in queues that ``replay(queue=...)`` accepts 
 """
 
 from collections.abc import Mapping
+from math import isfinite
 from numbers import Integral, Real
-from sys import float_info
 from typing import Any, Literal, NamedTuple
 
 from kubesim.callables import check_sync_function
@@ -120,12 +120,22 @@ def _weights(queue: BatchQueue) -> dict[str, float] | None:
         raise ValueError(f"weights is {queue.weights!r:.60}; expected a mapping from owners to numbers, such as {{'vision': 3}}")
     weights: dict[str, float] = {}
     for owner, weight in queue.weights.items():
-        if isinstance(weight, bool) or not isinstance(weight, Real) or not 0 < weight <= float_info.max:
+        if not _is_weight(weight):
             raise ValueError(f"weights has {weight!r:.60} for the owner {owner!r}; expected a finite number above 0")
         if str(owner) in weights:
             raise ValueError(f"weights has the owner {str(owner)!r} twice; expected one weight for each")
         weights[str(owner)] = float(weight)
     return weights
+
+
+def _is_weight(value: object) -> bool:
+    """Return whether a value is a number that is finite and above 0 as a float."""
+    if isinstance(value, bool) or not isinstance(value, Real):
+        return False
+    try:
+        return isfinite(value) and float(value) > 0
+    except OverflowError:  # an integer beyond the largest float
+        return False
 
 
 def _half_life(queue: BatchQueue) -> Duration | None:
