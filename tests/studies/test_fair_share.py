@@ -35,6 +35,13 @@ def test_weights_divide_the_cores_and_their_keys_become_strings():
     assert not results.warnings
 
 
+@pytest.mark.filterwarnings("error")
+def test_a_weight_may_be_a_narrow_float():
+    jobs = [job(owner, 0, 60, 1) for owner in "ab" for _ in range(8)]
+    results = kubesim.replay(jobs, 1, queue=BatchQueue(rank="drf", weights={"a": np.float32(3)}))
+    assert started_at(results, 0) == {"a": 6, "b": 2}
+
+
 def test_whole_and_shared_gpus_are_one_resource():
     jobs = [job("a", 0, 60, 0, gpu=1)] * 4 + [job("b", 0, 60, 0, gpu=0.5)] * 8
     assert started_at(kubesim.replay(jobs, [{"cpu": 8, "memory": "8Gi", "gpu": 4}], queue="drf"), 0) == {"a": 2, "b": 4}
@@ -83,6 +90,7 @@ def test_a_decision_that_takes_time_sees_each_start(queue, expected):
         ({"weights": {"a": 2}}, "weights needs"),
         ({"rank": "drf", "weights": [("a", 2)]}, "weights is .* expected a mapping"),
         *(({"rank": "drf", "weights": {"a": weight}}, "weights has .* 'a'") for weight in (0, -1, inf, nan, 10**400, "2", True, None)),
+        ({"rank": "drf", "weights": {"a": np.float32(inf)}}, "weights has .* 'a'"),
         ({"rank": "drf", "weights": {1: 2, "1": 3}}, "weights has the owner '1' twice"),
         ({"rank": "fairshare", "half_life": "0s"}, "half_life is '0s'"),
         ({"rank": "fairshare", "half_life": "soon"}, "half_life"),
@@ -120,8 +128,8 @@ def test_the_owners_end_with_the_hours_that_they_have_run(tmp_path):
     assert kubesim.Results.load(tmp_path / "run").owners == results.owners
 
 
-def compared(jobs):
-    variants = {name: {"queue": name} for name in ("fifo", "fairshare")}
+def compared(jobs, queue="fairshare"):
+    variants = {name: {"queue": name} for name in ("fifo", queue)}
     return kubesim.compare(variants, trace=jobs, nodes=1, seeds=2, workers=1)
 
 
@@ -139,6 +147,14 @@ def test_the_worst_owner_stays_out_of_an_answer_that_has_other_differences():
     assert "better in mean job completion time" in comparison.answer()
     assert "owner" not in comparison.answer()
     assert "worst owner's mean wait" in [row[0] for row in comparison.report().sections[0].rows]
+
+
+@pytest.mark.slow
+def test_a_queue_that_suspends_does_not_look_like_one_in_which_no_owner_waits():
+    comparison = compared([job("a", 0, 100, 8), job("b", 1, 100, 8)], "las")
+    shown = [row[0] for row in comparison.report().sections[0].rows]
+    assert "mean job wait in all" in shown
+    assert "worst owner's mean wait" not in shown
 
 
 @pytest.mark.slow

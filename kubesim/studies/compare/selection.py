@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubesim.results import Table
-from kubesim.results.metrics import JOB_METRICS, SERVICE_METRICS, is_same
+from kubesim.results.metrics import JOB_METRICS, SERVICE_METRICS, WORST_OWNER_WAIT, is_same
 
 Row = Mapping[str, Any]  # of ``Comparison.table``: the figures of one metric for one variant, such as its ``mean`` over the seeds
 ALWAYS_HIDDEN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds", "nodes_removed", "autoscaler_evictions")
@@ -66,4 +66,5 @@ def _redundant_waits(means: Mapping[str, list[Any]]) -> list[str]:
     found = ["job_wait_mean_seconds", "job_wait_p99_seconds"]
     if any(means["suspensions"]):
         found += [metric for metric in means if metric.startswith("wait_")]
+        found.append(WORST_OWNER_WAIT)
     return found
