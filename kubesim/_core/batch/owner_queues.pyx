@@ -67,9 +67,9 @@ cdef class OwnerQueues:
         cdef int64_t level_end, their_first, our_first = next_rank(self, owner, 0)
         while our_first != NO_RANK:
             level_end = self.level_end_K[our_first]
-            # In a tie the ranks decide. So if it ends, the other's earlier jobs were ahead already.
+            # In a tie the ranks decide. So if a tie ends, the other's earlier jobs were ahead already.
             their_first = next_rank(self, other, our_first if tie == TIED_BEFORE else self.level_start_K[our_first])
-            # If it begins, only our later jobs fall behind.
+            # If a tie begins, only our later jobs fall behind.
             if their_first < level_end and (tie != TIED_AFTER or next_rank(self, owner, their_first) < level_end):
                 return True
             our_first = next_rank(self, owner, level_end)

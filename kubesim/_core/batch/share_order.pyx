@@ -111,7 +111,7 @@ cdef class ShareOrder(Order):
         if self.shares.advance(now_ns):
             self.loosen_bounds(ROOT)
         self.deflation = (1 - ROUNDING_MARGIN) / self.shares.inflation
-        self.update_held_shares(compares=False)
+        self.update_held_shares(detects_reordering=False)
         return self.insert_joined_jobs()
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
@@ -119,7 +119,7 @@ cdef class ShareOrder(Order):
         if self.has_joined or has_usage_changed or self.shares.have_nodes_changed:
             self.begin(now_ns)
             return True
-        if not self.update_held_shares(compares=True):
+        if not self.update_held_shares(detects_reordering=True):
             return False
         self.rewind()
         return True
@@ -224,7 +224,7 @@ cdef class ShareOrder(Order):
         cdef bint are_all_too_large = False
         cdef int32_t rank = self.tree.subtrees[index].rank
         cdef Key key
-        # The exact key is dear. Until a job is found, it cannot spare a search of the lane.
+        # The exact key is costly. Until a job is found, it cannot spare a search of the lane.
         if not is_filtered or self.best.rank != NO_RANK:
             key = self.key_of(rank)
             self.branch_T[index].bound = self.lane_bound(index)  # ``key_of`` has brought the owner's usage up to date
@@ -299,8 +299,8 @@ cdef class ShareOrder(Order):
                     self.lower_bounds(self.root_J[job])
         return 0
 
-    cdef bint update_held_shares(self, bint compares) noexcept:
-        """Follow the holdings that have changed. With ``compares``, return whether that has changed the order of the members."""
+    cdef bint update_held_shares(self, bint detects_reordering) noexcept:
+        """Follow the holdings that have changed. With ``detects_reordering``, return whether the members have a new order."""
         cdef Py_ssize_t owner, lane
         cdef float old_share = 0, new_share
         cdef bint has_changed = False
@@ -308,7 +308,7 @@ cdef class ShareOrder(Order):
             new_share = self.shares.accounts[owner].held_share
             if new_share == old_share or not self.queues.member_count_O[owner]:
                 continue
-            if compares and not has_changed:
+            if detects_reordering and not has_changed:
                 has_changed = self.passes_other_jobs(owner, min(old_share, new_share), max(old_share, new_share))
             lane = self.first_lane_O[owner] if new_share < old_share else -1
             while lane >= 0:

@@ -72,18 +72,21 @@ def share_order(columns: JobColumns, queue: BatchQueue, shares: FairShares, node
     lane_bits = _bit_length(partition_J) + SIZE_CLASS_BITS + 1 + len(trace.owners).bit_length()
     key_J, key_bits = _z_order(size_JX, bits_max=CODE_BITS - lane_bits)
     lane_J = _lanes(trace, partition_J, size_class_J=key_J >> max(key_bits - SIZE_CLASS_BITS, 0))
-    return ShareOrder(_index(job_filter, fifo_positions(columns), lane_J, key_J, key_bits), lane_J, columns.priority_J, shares)
+    tree = _index(job_filter, fifo_positions(columns), lane_J, key_J, key_bits)
+    return ShareOrder(tree, lane_J, columns.priority_J, shares)
 
 
 def _lanes(trace: Trace, partition_J: Ints, size_class_J: Ints) -> Ints:
-    """Return a number for each job that sorts by partition, by the class of its size, and by owner.
+    """Return each job's *lane* in a ``ShareOrder``: a number that sorts by partition, by the class of its size, and by owner.
 
     With the class first, the filter rules out the jobs of many owners at once. But each new share costs a step for each lane of its owner.
     So the owners with the most jobs, whose shares change most often, have one lane for all sizes.
     """
-    position_J = np.argsort(-np.bincount(trace.owner_J), kind="stable").argsort()[trace.owner_J]  # 0 for the owner with the most jobs
-    class_J = np.where(position_J < LARGE_OWNERS_MAX, 0, size_class_J | 1 << SIZE_CLASS_BITS)
-    group_J = (partition_J << SIZE_CLASS_BITS + 1) | class_J
+    owners_by_job_count = np.argsort(-np.bincount(trace.owner_J), kind="stable")
+    position_J = owners_by_job_count.argsort()[trace.owner_J]  # 0 for the owner with the most jobs
+    small_owner_bit = 1 << SIZE_CLASS_BITS  # keeps the class 0 for the large owners
+    class_J = np.where(position_J < LARGE_OWNERS_MAX, 0, size_class_J | small_owner_bit)
+    group_J = (partition_J << (SIZE_CLASS_BITS + 1)) | class_J
     return np.asarray((group_J << len(trace.owners).bit_length()) | position_J)
 
 

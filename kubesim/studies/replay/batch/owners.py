@@ -47,8 +47,8 @@ class _Computed(NamedTuple):
         return self.of_owners()[self.owner_J[jobs]]
 
 
-class OwnerSums:
-    """Creates the ``ResourceSums`` of each resource. Its methods raise KeyError for an unknown one."""
+class _SumsOfReplay:
+    """The parts of a replay from which the sums are taken."""
 
     def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, node_resources: NodeResources) -> None:
         self._player = player
@@ -56,7 +56,15 @@ class OwnerSums:
         self._columns = columns
         self._jobs = jobs
         self._node_resources = node_resources
-        self._resources = list(dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS)))
+
+
+class OwnerSums(_SumsOfReplay):
+    """Creates the ``ResourceSums`` of each resource. Its methods raise KeyError for an unknown one."""
+
+    @cached_property
+    def _resources(self) -> list[str]:
+        """The resources of ``_all_holdings``, each once."""
+        return list(dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS)))
 
     def holdings(self, resource: str) -> ResourceSums:
         """Return a reader of the holdings."""
@@ -70,7 +78,8 @@ class OwnerSums:
         amount_P = np.ascontiguousarray(_requests(self._trace, resource), np.int64)
         owner_count = len(self._trace.owners)
         owner_J = self._columns.owner_J
-        usage = OwnerUsage(self._node_resources, owner_J, owner_J[self._trace.job_P], amount_P, owner_count, unit_of(resource))
+        owner_P = owner_J[self._trace.job_P]
+        usage = OwnerUsage(self._node_resources, owner_J, owner_P, amount_P, owner_count, unit_of(resource))
         self._player.on_bind.append(usage.on_bind)
         return usage
 
@@ -83,18 +92,14 @@ class OwnerSums:
         return holdings
 
 
-class ElasticOwnerSums:
+class ElasticOwnerSums(_SumsOfReplay):
     """Like ``OwnerSums``, for an allocator. There the same Pod index serves one job after another, so a Pod has no fixed owner."""
 
     def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, node_resources: NodeResources) -> None:
-        self._player = player
-        self._trace = player.trace
-        self._columns = columns
-        self._jobs = jobs
-        self._node_resources = node_resources
+        super().__init__(player, columns, jobs, node_resources)
         self._ended_usages: dict[str, tuple[int, Floats]] = {}  # the number of ended jobs that are summed, and each owner's sum
         self._unfinished_jobs: Ints = np.zeros(0, np.int64)  # as of the last read
-        self._arrived_count = 0  # the same
+        self._arrived_count = 0  # as of the last read
 
     def holdings(self, resource: str) -> ResourceSums:
         """Return a reader of the holdings."""
@@ -106,7 +111,8 @@ class ElasticOwnerSums:
 
     def _holdings_O(self, resource: str) -> Floats:
         pods = np.array(self._node_resources.placed_pods(), np.int64)
-        return self._sum_by_owner(self._trace.job_P[pods], _requests(self._trace, resource, pods)) / unit_of(resource)
+        requests = _requests(self._trace, resource, pods)
+        return self._sum_by_owner(self._trace.job_P[pods], requests) / unit_of(resource)
 
     def _usage_O(self, resource: str) -> Floats:
         """Return what each owner has used. The usage of a job that has ended is final, and is added only once."""
@@ -120,7 +126,8 @@ class ElasticOwnerSums:
 
     def _list_unfinished_jobs(self) -> Ints:
         """Return the jobs that have arrived and not ended."""
-        jobs = np.concatenate([self._unfinished_jobs, np.arange(self._arrived_count, self._player.arrived_count)])
+        newly_arrived = np.arange(self._arrived_count, self._player.arrived_count)
+        jobs = np.concatenate([self._unfinished_jobs, newly_arrived])
         self._arrived_count = self._player.arrived_count
         self._unfinished_jobs = jobs[np.isnan(self._jobs.seconds(jobs, ENDED))]
         return self._unfinished_jobs

@@ -30,7 +30,8 @@ def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes
         return np.array([state.allocatable(name).sum() * unit_of(name) for name in resources], float)
 
     weights = queue.weights or {}
-    weight_O = np.array([weights.get(owner, weights.get(WILDCARD_OWNER, 1)) for owner in columns.trace.owners], float)
+    default_weight = weights.get(WILDCARD_OWNER, 1)
+    weight_O = np.array([weights.get(owner, default_weight) for owner in columns.trace.owners], float)
     shares = FairShares(empty_holdings(columns, resources), read_totals, weight_O, _half_life_seconds(queue))
     nodes.on_change.append(shares.on_nodes_change)
     return shares
@@ -38,7 +39,8 @@ def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes
 
 def share_warnings(queue: BatchQueue, trace: Trace, nodes: QueueNodes) -> Iterator[str]:
     """Yield warnings about weights without effect, and about a trace whose jobs the shares cannot tell apart."""
-    owners = {trace.owners[owner] for owner in np.flatnonzero(np.bincount(trace.owner_J)).tolist()}
+    job_count_O = np.bincount(trace.owner_J)
+    owners = {trace.owners[owner] for owner in np.flatnonzero(job_count_O).tolist()}
     if absent := [owner for owner in queue.weights or () if owner != WILDCARD_OWNER and owner not in owners]:
         yield f"weights: the trace has no jobs of {', '.join(absent)}"
     if not any(owners):
@@ -54,7 +56,7 @@ def _counted_resources(requested: list[str]) -> list[str]:
 
 
 def _half_life_seconds(queue: BatchQueue) -> float | None:
-    """Return the half-life as ``FairShares`` takes it."""
+    """Return the half-life as ``FairShares`` takes it: None if usage does not count, and infinite if it never decays."""
     if queue.rank == DRF:
         return None
     assert isinstance(queue.half_life, int | None)  # validated, and in nanoseconds
