@@ -43,6 +43,15 @@ def test_a_gang_starts_although_the_schedulers_choices_would_not_hold_it(replay,
     assert results.pods["node"] == ["n1", "n0", "n0"]
 
 
+@pytest.mark.parametrize("launcher", [0, 1, 2])
+def test_a_launcher_before_its_workers_gets_a_warning(replay, launcher):
+    """The queue takes a gang's last Pod for its smallest. The job before the gang is smaller than its Pods, which is no fault."""
+    trace = kubesim.read_trace([job("single", 0, 10, cpu=1, instances=1, gang=True), job("mpi", 0, 100, cpu=2, instances=3, gang=True)])
+    trace.requests_PR[1 + launcher, 0] = 1000
+    warnings = [each for each in replay(trace, [8], queue="fifo").warnings if "in 1 gang, first in mpi," in each]
+    assert len(warnings) == (launcher != 2)
+
+
 def test_packing_takes_a_choice_back(replay):
     """Of the Pods of 3, 3, 2, 2 and 2 cores, the first fits on n0 and leaves enough places. But then the second does not."""
     results = replay([job("gang", 0, 100, cpu=12, split_over_nodes=5)], [4, 6, 2], queue="fifo")

@@ -18,7 +18,7 @@ from kubesim.callables import check_sync_function
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.studies.replay.batch.allocation import Allocator
-from kubesim.studies.replay.batch.assembly import AttachedQueue, attach_allocator, attach_gate, attach_queue
+from kubesim.studies.replay.batch.assembly import AttachedQueue, attach_allocator, attach_gate, attach_queue, gang_order_warnings
 from kubesim.studies.replay.batch.capacity import NodeInterference
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.options import KUBERNETES, SHARE_RANKS, BatchQueue, bounded_duration_ns, read_queue
@@ -129,6 +129,7 @@ class ReplayConfig(ClusterConfig):
             quota, warnings = compile_quotas(self.quotas, self.borrowing, columns)
         if self.queue is not None:
             attached = attach_queue(player, columns, self.queue, quota, self, interference)
+            warnings += gang_order_warnings(player.trace)
             if self.queue.rank in SHARE_RANKS:
                 warnings += share_warnings(self.queue, player.trace, attached.nodes)
             return Queues(columns, attached, warnings)

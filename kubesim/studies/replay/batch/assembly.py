@@ -25,6 +25,7 @@ from kubesim._core.batch.sparse_plan import SparsePlan
 from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, FitTest, Strategy
 from kubesim._core.batch.suspending import SuspendingStrategy
 from kubesim.cluster.config import ClusterConfig
+from kubesim.report.units import format_count
 from kubesim.scheduler import GpuDevices
 from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.batch.allocation import Allocations, Allocator
@@ -45,6 +46,7 @@ from kubesim.studies.replay.batch.timing import Timing
 from kubesim.studies.replay.batch.trials import ArrayTrials, SchedulerTrials
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
+from kubesim.workload.traces.trace import Trace
 
 SUSPENDS_BY_ALLOCATION = (
     "the queue's rank reads owner_allocated or state.allocated, but with suspend one ranking hands out all nodes, so the owner who holds "
@@ -159,6 +161,21 @@ def attach_allocator(
         _watch_nodes(player, nodes, latency_ns=0)
         _watch_scheduler(player, nodes, allocations.dispatcher, latency_ns=0)
     return AttachedQueue(allocations.dispatcher, state, allocations, nodes, index_obstacle="an allocator")
+
+
+def gang_order_warnings(trace: Trace) -> Iterator[str]:
+    """Yield a warning about gangs whose Pods are not in descending order. Only a trace that user code has changed can have them."""
+    if trace.pod_count == trace.job_count:
+        return
+    later_pods = 1 + np.flatnonzero(trace.requests_PR[1:] > trace.requests_PR[:-1]) // len(trace.resources)
+    jobs = trace.job_P[later_pods]
+    is_inside_gang = trace.gang_J[jobs] & (trace.first_pod_J[jobs] != later_pods)
+    if len(gangs := np.unique(jobs[is_inside_gang])):
+        yield (
+            f"requests_PR: in {format_count(len(gangs), 'gang')}, first in {trace.job_name(gangs[0])}, a Pod requests more of a resource "
+            "than the Pod before it, so the queue misjudges when such a gang fits; put its Pods in descending order, such as workers "
+            "before their launcher"
+        )
 
 
 def _new_trials(player: Player) -> ArrayTrials | SchedulerTrials:
