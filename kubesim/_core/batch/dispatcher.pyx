@@ -580,6 +580,7 @@ cdef class Dispatcher(PolledQueue):
 
     cdef int queue_again(self, list units) except -1:
         """Give forbidden units their places back. A queue that does not suspend can do that, since they then displace no job."""
+        cdef Py_ssize_t unit
         for unit in units:
             if self.jobs.state_P[unit] == GIVEN_UP:
                 self.set_state(unit, WAITING)
