@@ -18,6 +18,7 @@ PART = "part"  # the header of a cell that is not empty if other lines have this
 # PBS: "05/01/2024 10:00:00;E;12.server;user=ann qtime=1714557000 ...". E is the end of a job. The pairs may come in any order.
 _PBS_END = re.compile(r".{19};E;([^;]*);?(.*)")
 _PBS_KEYS = {"arrival": "qtime", "start": "start", "end": "end", "owner": "user"}
+_PBS_CLOCK = re.compile(r"\d+(:\d+){1,3}")  # Torque may begin it with days
 _PBS_MEMORY = re.compile(r"(?i)(?<=\d[kmgt])b")  # PBS writes 4gb for 4 GiB
 # Grid Engine: values between colons, which accounting(5) names. Some versions add more.
 _GRID_ENGINE_FIELDS = (
@@ -29,7 +30,8 @@ _GRID_ENGINE_FIELDS = (
 )  # fmt: skip
 _GRID_ENGINE_KEYS = {"owner": "owner", "arrival": "submission_time", "start": "start_time", "end": "end_time", "cpu": "slots"}
 _GRID_ENGINE_TASK = re.compile(r"\d+\.[A-Za-z]")  # the pe_taskid of a parallel job's task, as in 1.node7
-_GRID_ENGINE_CLOCK = re.compile(r"(?<=_rt=)(\d+):(\d\d):(\d\d)\b")  # a limit whose colons would shift the later fields
+# A limit such as 1:30:00, 1:30:0 or ::5400, whose colons would shift the later fields. Another request follows, or else iow and pe_taskid.
+_GRID_ENGINE_CLOCK = re.compile(r"(?<=_rt=)\d*:\d*:\d*(?=[,\s]|:[\d.]+:(?:NONE|\d+\.[A-Za-z]))")
 _GRID_ENGINE_SIZE = re.compile(r"([\d.]+)([KMGTkmgt])")
 # LSF: the event, version, time, job, user id, options, processors, submit time, two planned times, start, and user.
 # White space in this pattern is ignored unless it has a backslash.
@@ -86,9 +88,22 @@ def _pbs_record(line: str) -> Record | None:
     record |= {title: pairs.get(key, "") for title, key in _PBS_KEYS.items()}
     record |= dict.fromkeys(_PBS_REQUESTS, "")  # no key of the log may stand in for one of these
     record["memory"] = record.get("Resource_List.mem", "")
-    record["time_limit"] = pairs.get("Resource_List.walltime", "")
+    record["time_limit"] = _pbs_time_limit(pairs.get("Resource_List.walltime", ""))
     record[PART] = job_id if "[]" in job_id else ""  # 7[] is a whole array, and 7[1] one of its jobs
     return record | {title: str(count) for title, count in _pbs_counts(pairs).items() if count}
+
+
+def _pbs_time_limit(walltime: str) -> str:
+    """Return a requested time as a cell, which is empty for no limit."""
+    if _PBS_CLOCK.fullmatch(walltime):
+        return _clock_seconds(walltime)
+    return "" if walltime == "-1" else walltime
+
+
+def _clock_seconds(clock: str) -> str:
+    """Return the seconds of [[[days:]hours:]minutes:]seconds as a cell. An empty part counts as 0."""
+    parts = reversed(clock.split(":"))
+    return str(sum(_count(part) * seconds for part, seconds in zip(parts, (1, 60, 3600, 86400))))
 
 
 def _pbs_counts(pairs: Mapping[str, str]) -> dict[str, int]:
@@ -122,7 +137,7 @@ def _count(text: str) -> int:
 def _grid_engine_record(line: str) -> Record | None:
     if not line or line[0] == "#" or line[0].isspace():
         return None
-    line = _GRID_ENGINE_CLOCK.sub(lambda clock: str(int(clock[1]) * 3600 + int(clock[2]) * 60 + int(clock[3])), line)
+    line = _GRID_ENGINE_CLOCK.sub(lambda clock: _clock_seconds(clock[0]), line)
     fields = dict(zip(_GRID_ENGINE_FIELDS, line.split(":")))
     is_whole = "task_number" in fields and all(fields[key].isdecimal() for key in ("submission_time", "start_time", "end_time", "slots"))
     if not is_whole:
