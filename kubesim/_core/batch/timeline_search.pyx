@@ -40,9 +40,7 @@ cdef class TimelineSearch(NodeIndex):
         else:
             self.resources.shortcuts.scanned_reservations += 1
             self.request = request
-            for row in request.partition.rows[: request.partition.row_count]:
-                if request.allowed_N[row]:
-                    self.visit(row)
+            visit_all(self)
         return self.best_ns
 
     cdef int read_node(self, Py_ssize_t row) except -1:
@@ -106,6 +104,25 @@ cdef class TimelineSearch(NodeIndex):
                 count_fitting(self.resources, lower, limit_N)
             limit_N[row] = count
         return verdict
+
+
+cdef void visit_all(TimelineSearch self) noexcept:
+    """Find the best start and row for the request without the index."""
+    cdef const UnitRequest *request = self.request
+    cdef Py_ssize_t row
+    cdef int64_t start_ns
+    cdef Item tie, best_tie = Item(0, -1)
+    for row in request.partition.rows[: request.partition.row_count]:
+        if not request.allowed_N[row]:
+            continue
+        tie = tie_breaker(self, row)
+        if self.best_ns == self.from_ns and not precedes(tie, best_tie):  # no start is earlier, so the node's changes need not be read
+            continue
+        start_ns = first_start(self, row)
+        if start_ns < self.best_ns or (start_ns != ENDLESS and precedes(tie, best_tie)):
+            self.best_ns = start_ns
+            self.best_row = row
+            best_tie = tie
 
 
 cdef void count_fitting(NodeResources resources, const UnitRequest *request, int64_t *count_N) noexcept:

@@ -40,7 +40,7 @@ class Outlook(NamedTuple):
     """Upper bounds of how many Pods of a unit fit."""
 
     needed: int
-    present: int  # on the nodes that take Pods now
+    present: int  # on the nodes that take Pods now; not counted if no more room can come
     returning: int  # in addition, if faults ended and other Pods left
     new: int  # on the nodes that the pools can add
 
@@ -253,8 +253,8 @@ class Stalls:
         job = int(self._player.trace.job_P[unit])
         needed = int(nodes.count_J[job])
         request_R = nodes.request_PR[unit + needed - 1]  # a job's last Pod is its smallest, which makes the counts upper bounds
-        present = nodes.capacity.count_fitting(job, request_R, room_NC)
         returning = nodes.capacity.count_returning(job, request_R)
         # For each pool, the Pods that fit on one new node, times the nodes that the pool can still add.
         new = 0.0 if self._pools is None else np.dot(pod_counts(self._pools.size_LR, request_R), self._pools.missing_L.astype(float))
+        present = nodes.capacity.count_fitting(job, request_R, room_NC) if returning or new else 0
         return Outlook(needed, present, returning, int(min(new, needed)))
