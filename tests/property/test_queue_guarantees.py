@@ -51,7 +51,7 @@ THEMES = {
     "a reservation is packed": Theme(["unequal"], "conservative", 6),
     "a gang starts on packed nodes": Theme(["unequal"], "conservative", 70),
     "a suspending plan is packed": Theme(["unequal"], "srtf", 4),
-    "a gang preempts only if it fits anyhow": Theme(["unequal", "priorities"], "fifo", 594),
+    "a gang preempts only if it then fits": Theme(["unequal", "priorities"], "fifo", 594),
 }
 CLUSTER_THEMES = {
     "a job preempts a Deployment": Theme(["deployment"], None, 0),

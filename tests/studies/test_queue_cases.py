@@ -3,6 +3,7 @@
 import pytest
 
 import kubesim
+from kubesim.scheduler import ScalarPlugin
 from kubesim.testing import builders
 from tests.property.queues.cases import SPARE_NODES, Anywhere
 
@@ -92,6 +93,14 @@ def test_a_gang_that_the_scheduler_might_not_place_waits_and_does_not_preempt(re
     assert replay(jobs, [6, 4], queue="fifo").jobs["ended"] == [100, 200]
 
 
+@pytest.mark.parametrize(("cores", "start"), [([4, 6], 10), ([6, 4], 1000)])
+def test_a_gang_preempts_if_the_choices_of_the_scheduler_fit(replay, cores, start):
+    """The Pods have 4, 3 and 3 cores, and the first preempts on n0."""
+    jobs = [job(f"low-{row}", 0, 1000, cpu, on=f"n{row}") for row, cpu in enumerate(cores)]
+    jobs.append(job("gang", 10, 100, cpu=10, split_over_nodes=3, priority=5))
+    assert starts(replay(jobs, cores, queue="fifo"))["gang"] == pytest.approx(start, abs=1)
+
+
 def test_a_gang_that_fits_anyhow_preempts(replay):
     jobs = [job("low", 0, 100, cpu=2), job("gang", 10, 100, cpu=7, split_over_nodes=2, priority=5)]
     assert starts(replay(jobs, [4, 3], queue="fifo"))["gang"] == pytest.approx(10, abs=1)
@@ -142,6 +151,19 @@ def test_a_borrower_leaves_the_reserved_quota_of_the_cohort(replay):
 def test_a_job_that_an_endless_job_keeps_out_takes_no_reservation(replay):
     jobs = [job("service", 0, None, cpu=2), job("first", 0, 100, cpu=2), job("never", 1, 100, cpu=8), job("wide", 2, 100, cpu=6)]
     assert starts(replay(jobs + STREAM, [8], queue="backfill"))["wide"] == 100
+
+
+class RefusesSmallRequests(ScalarPlugin):
+    name = "RefusesSmallRequests"
+
+    def filter_node(self, pod, node):
+        return "too small" if pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "500m" else None
+
+
+def test_a_job_that_a_filter_always_refuses_takes_no_reservation():
+    jobs = [job("first", 0, 100, cpu=2), job("never", 1, 100, cpu=0.5), job("wide", 2, 100, cpu=4), job("long", 3, 1000, cpu=2)]
+    results = kubesim.replay(jobs, [{"cpu": 4, "memory_gib": 64}], queue="backfill", scheduler_plugins=[RefusesSmallRequests])
+    assert starts(results) == {"first": 0, "never": None, "wide": 100, "long": 200}
 
 
 def test_no_job_waits_for_the_node_that_was_planned_for_another(replay):

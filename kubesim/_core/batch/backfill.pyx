@@ -92,8 +92,8 @@ cdef class Reservations:
     cdef bint add(self, Py_ssize_t unit) except -1:
         """Note a blocked unit, and return whether any unit has a reservation.
 
-        A unit that will never fit, be it too large or kept out by Pods without an end, does not get the first reservation. That is the
-        only one with EASY, and the only one that may use a trial.
+        A unit that will never fit, be it too large, refused by a filter or kept out by Pods without an end, does not get the first
+        reservation. That is the only one with EASY, and the only one that may use a trial.
         """
         cdef bint gets_reservation = self.is_conservative if self.units else will_fit(self, unit)
         if gets_reservation:
@@ -144,7 +144,9 @@ cdef class Reservations:
 
 
 cdef inline bint will_fit(Reservations self, Py_ssize_t unit) except -1:
-    """Return whether a unit's amounts are free once every Pod that has an expected end has reached it."""
+    """Return whether a unit's amounts are free once every Pod with an expected end has reached it, unless it is known to be refused."""
+    if self.fit.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS and self.fit.trials.is_refused(unit):
+        return False
     cdef UnitRequest lower = self.resources.minimum_request(unit)
     return holds(self.resources, &self.timeline.final_free_NC[0, 0], unit, &lower)
 

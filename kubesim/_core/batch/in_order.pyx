@@ -124,6 +124,9 @@ cdef class InOrderStrategy(Strategy):
             self.reservations.follow_speeds()  # the last start may have changed some
         while (unit := next_unit(self)) >= 0:
             verdict = where_to_start(self, unit)
+            if self.has_trials and is_reservation_wasted(self):  # the next blocked unit must get it
+                go_to_front(self, now_ns=self.jobs.progress.kernel.now_ns - self.reservations.origin_ns)
+                continue
             if verdict != NOWHERE:
                 if self.phase == TRYING_CHOICE:
                     self.phase = IN_CHOICE
@@ -274,9 +277,18 @@ cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
     if self.first_blocked < 0:
         self.first_blocked = unit
     if not reserves_for_all(self):
-        self.job = -1  # skip the job's other units, which are at least as large
+        self.job = -1  # skip the job's other units, since they start in order
     self.phase = OVER if self.blocking else SCANNING
     return 0
+
+
+cdef bint is_reservation_wasted(InOrderStrategy self) except -1:
+    """Return whether booking the first reservation has shown that the filters refuse its unit on every node."""
+    cdef Reservations reservations = self.reservations
+    if reservations is None or not reservations.booked_count or reservations.trial_start_ns != ENDLESS:
+        return False
+    cdef Py_ssize_t unit = reservations.units[0]
+    return self.fit.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS and self.fit.trials.is_refused(unit)
 
 
 cdef bint has_lost_quota(InOrderStrategy self) except -1:
@@ -363,4 +375,10 @@ cdef bint has_victims(InOrderStrategy self, Py_ssize_t unit, const UnitRequest *
     cdef int64_t priority = self.jobs.priority_J[self.jobs.job_P[unit]]
     if not self.fit.trials.has_pods_below(priority):
         return False
-    return self.resources.fits_after_preemption(unit, lower, priority)
+    if not self.resources.fits_after_preemption(unit, lower, priority):
+        return False
+    if not is_unequal(self.resources, unit, lower):
+        return True
+    # A unit that preempts is left to the scheduler. So a gang that fits only on nodes that the queue chooses would never start.
+    cdef UnitRequest upper = self.resources.request_like(unit, pod=unit)
+    return self.resources.fits_after_preemption(unit, &upper, priority) or self.fit.trials.fits_by_preemption(unit)

@@ -207,17 +207,14 @@ cdef class NodeResources:
         return holds(self, &self.size_NC[0, 0], unit, &lower)
 
     cdef bint fits_after_preemption(self, Py_ssize_t unit, const UnitRequest *lower, int64_t priority) except -1:
-        """Return whether a unit would fit if all Pods below ``priority`` were removed.
-
-        A unit that preempts is left to the scheduler. So a gang that fits only on nodes that the queue chooses would never start.
-        """
+        """Return whether a unit would fit if all Pods below ``priority`` were removed."""
         cdef Py_ssize_t position, pod
         self.scratch_NC[:, :] = self.free_NC
         for position in range(self.placed_count):
             pod = self.placed[position]
             if self.jobs.priority_J[self.jobs.job_P[pod]] < priority:
                 add_scaled(&self.scratch_NC[self.row_P[pod], 0], self.usage_of(pod), 1, self.width)
-        return fits_anyhow(self, unit, lower, &self.scratch_NC[0, 0])
+        return holds(self, &self.scratch_NC[0, 0], unit, lower)
 
     cdef void subtract_pod(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint starts_later) noexcept:
         """Subtract one requested Pod from ``free_C``, a node's free resources. ``free_now_C`` is what is free on that node now.

@@ -69,25 +69,6 @@ cdef class Packing:
                 self.take_back(member)
         return False
 
-    cdef bint has_dead_end(self, Py_ssize_t member) noexcept:
-        """Return whether some choices of nodes, from this member on, leave no room for a later one."""
-        if are_alike(self.resources, self.unit + member, self.unit + self.lower.count - 1):  # the rest need one place each
-            return self.place_count < self.lower.count - member
-        cdef Py_ssize_t candidate
-        cdef bint has_room = False
-        cdef bint is_dead_end
-        for candidate in range(self.left_KC.shape[0]):
-            if self.backtrack_count == BACKTRACKS_MAX:
-                return False
-            if self.put(member, candidate):
-                has_room = True
-                self.backtrack_count += 1
-                is_dead_end = self.has_dead_end(member + 1)
-                self.take_back(member)
-                if is_dead_end:
-                    return True
-        return not has_room
-
     cdef bint put(self, Py_ssize_t member, Py_ssize_t candidate) noexcept:
         """Put a member on a candidate, unless it does not fit there. Return whether it does."""
         cdef UnitRequest request = self.resources.request_like(self.unit, self.unit + member)
@@ -124,17 +105,6 @@ cdef list pack_gang(NodeResources resources, Py_ssize_t unit, const UnitRequest 
     cdef Packing packing = Packing(resources, unit, candidate_rows(resources, lower, room_NC, prefers_full))
     packing.read_room(room_NC)
     return packing.search()
-
-
-cdef bint fits_anyhow(NodeResources resources, Py_ssize_t unit, const UnitRequest *lower, const int64_t *room_NC) except -1:
-    """Return whether a unit fits in these amounts, whichever node with room the scheduler chooses for each Pod."""
-    if not holds(resources, room_NC, unit, lower):
-        return False
-    if not is_unequal(resources, unit, lower):
-        return True
-    cdef Packing packing = Packing(resources, unit, candidate_rows(resources, lower, room_NC, prefers_full=False))
-    packing.read_room(room_NC)
-    return not packing.has_dead_end(member=0)
 
 
 cdef UnitRequest largest_pods(NodeResources resources, Py_ssize_t unit, const UnitRequest *lower) noexcept:

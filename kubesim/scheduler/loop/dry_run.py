@@ -10,8 +10,10 @@ from contextlib import ExitStack
 
 import numpy as np
 
+from kubesim._core.scheduler.waiting import QueuedPod
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.runtime.user_code import CHOOSING_NODES, ONE_POD, RESERVING_NODES, UserCode
+from kubesim.scheduler.loop.gang_cycle import GangTrial
+from kubesim.scheduler.runtime.user_code import CHOOSING_NODES, FINAL_RESERVES, ONE_POD, ONE_PREEMPTOR, RESERVING_NODES, UserCode
 from kubesim.scheduler.state import Bools, Ints, PodInfo
 from kubesim.scheduler.trial import Trial
 
@@ -144,6 +146,21 @@ class DryRun(ExitStack):
         """Return the node that the scheduler would choose for the next Pod without any limit; -1 if none fits."""
         node_name = self._engine.decide(self.next_info, brief=True).node_name  # ``brief`` omits why each node was rejected
         return self._engine.row_of(node_name) if node_name else -1
+
+
+def try_with_preemption(engine: SchedulingEngine, members: list[QueuedPod], preempts_as_group: bool) -> GangTrial:
+    """Return the nodes and victims that the scheduler would choose for one Pod, or for a gang. No random number is used up."""
+    skips = ONE_PREEMPTOR if len(members) == 1 else FINAL_RESERVES
+    with engine.trial(), _user_code(engine, members[0].info).skipping(skips):
+        return GangTrial(engine, members, len(members), preempts_as_group)
+
+
+def gang_fits_by_preemption(engine: SchedulingEngine, infos: Sequence[PodInfo], preempts_as_group: bool) -> bool:
+    """Return whether the scheduler would find a node for each Pod of a gang that is not in its queue, if need be by preemption."""
+    members = [QueuedPod() for _ in infos]
+    for member, info in zip(members, infos):
+        member.info = info
+    return bool(try_with_preemption(engine, members, preempts_as_group).placements)
 
 
 def foretells_nodes(engine: SchedulingEngine, infos: Sequence[PodInfo]) -> bool:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.waiting import IN_FLIGHT, QueuedPod
+from kubesim.scheduler.loop.dry_run import try_with_preemption
 from kubesim.scheduler.loop.gang_cycle import GangTrial
-from kubesim.scheduler.runtime.user_code import FINAL_RESERVES, ONE_PREEMPTOR
 from kubesim.scheduler.state import PodInfo
 
 if TYPE_CHECKING:
@@ -90,12 +90,9 @@ class Pause:
 
     def dry_run(self) -> GangTrial:
         """Return the nodes and victims that ``resume(None)`` would choose for the ``pods``. No random number is used up."""
-        engine = self._loop.engine
         members = self._entries()
         preempts_as_group = self._loop.preempts_as_group and bool(members[0].info.facts.group)
-        user_code = engine.frameworks[members[0].info.facts.scheduler_name].user_code
-        with engine.trial(), user_code.skipping(ONE_PREEMPTOR if len(members) == 1 else FINAL_RESERVES):
-            return GangTrial(engine, members, len(members), preempts_as_group)
+        return try_with_preemption(self._loop.engine, members, preempts_as_group)
 
     def park(self, trial: GangTrial) -> None:
         """End the pause, and set the ``pods`` aside until ``unpark``. If they would need victims in ``trial``, report that failure."""

@@ -37,11 +37,19 @@ class PluginTrials(SchedulerTrials):
         """As in the base class."""
         return self._ask(super().fits, unit, limits)
 
+    def fits_by_preemption(self, unit: int) -> bool:
+        """As in the base class."""
+        return self._ask(super().fits_by_preemption, unit)
+
     def fits_without_delaying(
         self, unit: int, limits: Limits, blocked_unit: int, packed_rows: list[int] | None, ending_pods: Sequence[int]
     ) -> bool:
         """As in the base class."""
         return self._ask(super().fits_without_delaying, unit, limits, blocked_unit, packed_rows, ending_pods)
+
+    def _has_lasting_filters(self, unit: int) -> bool:
+        """As in the base class. What a plugin makes of the time or of the usage does not last."""
+        return not self._clock.is_read and self._metrics is None and super()._has_lasting_filters(unit)
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
         """As in the base class."""

@@ -18,7 +18,7 @@ from kubesim._core.array_loop.loop import ArrayLoop
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import without_field
 from kubesim.scheduler import PodInfo, Trial
-from kubesim.scheduler.loop import DryRun, Limits, are_filters_node_local, are_filters_pure, foretells_nodes
+from kubesim.scheduler.loop import DryRun, Limits, are_filters_node_local, are_filters_pure, foretells_nodes, gang_fits_by_preemption
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.player import Player
 
@@ -35,11 +35,16 @@ class SchedulerTrials:
         self.has_pods_below = self._engine.has_pods_below  # (priority) -> whether any Pod has a lower one; for preemption
         self._possible_rows_cache: dict[int, Bools] = {}  # by unit
         self._cached_node_version = -1  # the engine's ``node_version`` for which that cache is valid
+        self._units_without_start: set[int] = set()  # those for which ``earliest`` has ever found no time
 
     def fits(self, unit: int, limits: Limits | None) -> bool:
         """Return whether the scheduler can place a unit now."""
         with DryRun(self._engine, self._parsed_pods(unit), limits) as run:
             return run.fits()
+
+    def fits_by_preemption(self, unit: int) -> bool:
+        """Return whether the scheduler, left to itself, can place a gang by preempting other Pods."""
+        return gang_fits_by_preemption(self._engine, self._parsed_pods(unit), self._player.scheduler.preempts_as_group)
 
     def fits_without_delaying(
         self, unit: int, limits: Limits, blocked_unit: int, packed_rows: list[int] | None, ending_pods: Sequence[int]
@@ -113,7 +118,22 @@ class SchedulerTrials:
                 _remove_pods(trial, running, [pod for _, pod in group])
                 start_ns = max(start_ns, end_ns)
             rows = self._try_placement(unit, packed_rows)
+        if not rows:
+            self._units_without_start.add(unit)
         return start_ns if rows else ENDLESS_NS, rows
+
+    def is_refused(self, unit: int) -> bool:
+        """Return whether the filters refuse a unit even on empty nodes. That is dear to test, so ``earliest`` must have failed before."""
+        if unit not in self._units_without_start or not self._has_lasting_filters(unit):
+            return False
+        return not self.possible_rows(unit, row_count=0).any()
+
+    def _has_lasting_filters(self, unit: int) -> bool:
+        """Return whether ``possible_rows`` holds for as long as the nodes do not change."""
+        infos = self._parsed_pods(unit)
+        if self._engine.filters.has_extenders:
+            return False
+        return are_filters_pure(self._engine, infos[0]) and are_filters_node_local(self._engine, infos)
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
         """Return which nodes could take a unit's smallest Pod if no other Pod of the trace were running.
