@@ -9,6 +9,7 @@ a waiting job, and the end of a running one. The lowest key goes first.
 
 from bisect import bisect_left, insort
 from heapq import heappop, heappush
+from itertools import accumulate
 
 import numpy as np
 
@@ -68,7 +69,20 @@ class SrtfLoop:
         starts, victims = self._plan()
         for key in victims:
             insort(self.waiting, key)
-        return all(self._try_start(key, rows if victims else None) for key, rows in starts)
+        if not all(self._try_start(key, rows if victims else None) for key, rows in starts):
+            return False
+        follows_plan = all(self.rows[key & JOB_MASK] == rows for key, rows in starts)
+        return follows_plan or not self._has_room_for_waiting()
+
+    def _has_room_for_waiting(self) -> bool:
+        """Return whether a waiting job fits now, as it may if a Pod has not taken its planned node."""
+        counts = [rows.bit_count() for rows in reversed(self.rows_with)]
+        node_counts = list(accumulate(counts))[::-1]  # by a number of GPUs: the nodes that have at least so many free
+        for key in self.waiting:
+            pod_gpus = self.pod_gpus[key & JOB_MASK]
+            if node_counts[pod_gpus[0]] and all(node_counts[gpus] > pod for pod, gpus in enumerate(pod_gpus)):
+                return True
+        return False
 
     def _fullest(self, gpus: int) -> int:
         for rows in self.rows_with[gpus:]:
@@ -80,13 +94,11 @@ class SrtfLoop:
         job = waiting_key & JOB_MASK
         key = waiting_key + (self.now << JOB_BITS)
         rows = self.rows[job] = []
-        for gpus in self.pod_gpus[job]:
-            row = self._fullest(gpus) if planned_rows is None else max(planned_rows, key=lambda each: len(self.holders[each]))
+        for pod, gpus in enumerate(self.pod_gpus[job]):
+            row = self._fullest(gpus) if planned_rows is None else planned_rows[pod]
             if row < 0:
                 self._leave_nodes(key)
                 return False
-            if planned_rows is not None:
-                planned_rows.remove(row)
             self._set_holders(row, bisect_left(self.holders[row], key), 0, [key] * gpus)
             rows.append(row)
         self.ends[job] = key >> JOB_BITS
@@ -138,27 +150,38 @@ class SrtfLoop:
         return False
 
     def _claim(self, waiting_key: int, starts: list[tuple[int, list[int]]]) -> None:
-        """Plan the start of a job, as if all its Pods were like its first."""
-        gpus, *others = self.pod_gpus[waiting_key & JOB_MASK]
+        """Plan the start of a job."""
+        pod_gpus = self.pod_gpus[waiting_key & JOB_MASK]
+        gpus, *others = pod_gpus
         if gpus >= self.too_many:
             return
         self._update_prices()
-        price_by_row = self.prices[gpus - 1]
         if others:
-            price = int(np.partition(price_by_row, -1 - len(others))[-1 - len(others)])
-            rows = np.flatnonzero(price_by_row >= price)[: 1 + len(others)].tolist()
+            price, rows = self._cheapest_rows(pod_gpus)
         else:
+            price_by_row = self.prices[gpus - 1]
             rows = [int(price_by_row.argmax())]
             price = price_by_row.item(rows[0])
         if price < waiting_key + (self.now << JOB_BITS):
             self.too_many = self.too_many if others else gpus
             return
         starts.append((waiting_key, rows))
-        for row in rows:
+        for row, gpus in zip(rows, pod_gpus):
             self.claimed[row] = self.claimed.get(row, 0) + gpus
             self.changed_rows.add(row)
             for key in set(self.holders[row][NODE_GPUS - self.claimed[row] :]):
                 heappush(self.displaced, key)
+
+    def _cheapest_rows(self, pod_gpus: list[int]) -> tuple[int, list[int]]:
+        """Return the lowest key that must give way for a gang, and the first nodes that then have room for its Pods."""
+        counts = {gpus: count for count, gpus in enumerate(pod_gpus, 1)}  # by size: the Pods that are at least as large
+        price = min(int(np.partition(self.prices[gpus - 1], -count)[-count]) for gpus, count in counts.items())
+        rows: list[int] = []
+        for gpus, count in counts.items():
+            with_room = np.flatnonzero(self.prices[gpus - 1] >= price)[:count].tolist()
+            unused = [row for row in with_room if row not in rows]
+            rows += unused[: count - len(rows)]
+        return price, rows
 
     def _update_prices(self) -> None:
         for row in self.changed_rows:
