@@ -247,12 +247,12 @@ cdef class ShareOrder(Order):
         cdef const Subtree *subtree = &self.tree.subtrees[index]
         cdef Py_ssize_t slot, first_job = self.tree.slots[subtree.start].job, last_job = self.tree.slots[subtree.end - 1].job
         if lane_J[first_job] != lane_J[last_job]:
-            self.branch_T[index] = Branch(AFTER_ALL, -1, -1)
+            set_empty(&self.branch_T[index], owner=-1, next_lane=-1)
             self.add_branches(index + 1, lane_J)
             self.add_branches(subtree.right, lane_J)
             return
         cdef Py_ssize_t owner = self.owner_J[first_job]
-        self.branch_T[index] = Branch(AFTER_ALL, owner, self.first_lane_O[owner])
+        set_empty(&self.branch_T[index], owner, next_lane=self.first_lane_O[owner])
         self.first_lane_O[owner] = index
         for slot in range(subtree.start, subtree.end):
             self.root_J[self.tree.slots[slot].job] = index
@@ -335,6 +335,13 @@ cdef class ShareOrder(Order):
             if other != owner and self.shares.used_share(other) == used_share and self.queues.swaps_jobs(owner, other, tie):
                 return True
         return False
+
+
+cdef inline void set_empty(Branch *branch, int32_t owner, int32_t next_lane) noexcept:
+    # With ``Branch(...)``, Cython would emit an unused conversion of ``Key``, of which the compiler warns.
+    branch.bound = AFTER_ALL
+    branch.owner = owner
+    branch.next_lane = next_lane
 
 
 cdef inline bint precedes(const Key *first, const Key *second) noexcept nogil:
