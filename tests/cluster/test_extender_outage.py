@@ -19,7 +19,7 @@ QUOTA = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "pods
 
 
 class Extender:
-    """Fails for the Pods whose names begin with ``failing``, until it is mended."""
+    """Fails for the Pods whose names begin with ``failing``, until it recovers."""
 
     def __init__(self, verb="filter", failing="", **options):
         self.failing = failing
@@ -35,7 +35,7 @@ class Extender:
             raise OSError("connection refused")
         return {"NodeNames": body["NodeNames"]}
 
-    def mend(self, cluster=None):
+    def recover(self, cluster=None):
         self.mended_seconds = 0
 
 
@@ -86,9 +86,9 @@ def test_an_extender_that_is_mended_is_awaited(way):
         extender.mended_seconds = 2 * 3600
     elif way == "between two waits":
         cluster.run_until_converged().warnings.clear()
-        extender.mend()
+        extender.recover()
     else:
-        cluster.at("40m" if "early" in way else "2h", extender.mend)
+        cluster.at("40m" if "early" in way else "2h", extender.recover)
     assert phases(cluster.run_until_converged("3h")) == {"web": "Running"}
     assert cluster.warnings == []
 

@@ -135,7 +135,7 @@ class Scaling:
         pass
 
     def go_on(self, cluster):
-        # As after a restart of the real programs, Karpenter's timers outlast ``load``, and those of Cluster Autoscaler start anew.
+        # As after a restart of the real programs, Karpenter's timers outlast ``load``, and those of Cluster Autoscaler restart.
         waits = ("4m", "5m", "25m") if self.autoscaler == KARPENTER else ("4m", "30m")
         seen = [self.look(cluster.run_for(wait)) for wait in waits]
         cluster.apply(builders.deployment("more", 1, cpu="1850m"))  # it fits on a new small node only beside the smaller agent
