@@ -8,10 +8,12 @@ import pytest
 
 # These spend about half of their time waiting for a server.
 SERVER_FOLDER = "tests/server/"
+# But these run their programs in virtual time.
+VIRTUAL_TIME_FOLDERS = ("tests/server/kopf/", "tests/server/programs/")
 # These have tests that compile Go or compute for ten seconds and more. One of them at the end would leave the other cores idle.
 LONG_FOLDERS = ("tests/go/", "tests/compat/", "tests/docs/", "examples/")
 # These fork thousands of times. A fork costs more the more memory the worker has used, so they are cheapest at the start.
-FORKING_FOLDERS = ("tests/whatif/", "tests/snapshot/", "tests/testing/")
+FORKING_FOLDERS = ("tests/whatif/", "tests/snapshot/", "tests/testing/", "tests/forking/")
 
 
 def in_starting_order(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
@@ -21,7 +23,8 @@ def in_starting_order(items: list[pytest.Item], workers: int) -> list[pytest.Ite
     """
     waiting, long, forking, others = [], [], [], []
     for item in items:
-        if item.get_closest_marker("waits") or item.nodeid.startswith(SERVER_FOLDER):
+        has_real_server = item.nodeid.startswith(SERVER_FOLDER) and not item.nodeid.startswith(VIRTUAL_TIME_FOLDERS)
+        if item.get_closest_marker("waits") or has_real_server:
             waiting.append(item)
         elif item.nodeid.startswith(LONG_FOLDERS):
             long.append(item)

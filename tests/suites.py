@@ -95,7 +95,7 @@ LONG_PATHS = ("tests/go/", "tests/docs/", "tests/compat/", "tests/server/", "exa
 SERVER_UNITS = """
 test_admission_versions test_app test_audit test_bootstrap test_components test_components_at_work test_conversion test_dialer test_forms
 test_journal test_kubeconfig test_openapi test_verbatim etcd/test_disk etcd/test_settings etcd/test_stored_member
-http/test_grpc_messages http/test_hpack http/test_http2 http/test_http2_client http/test_spdy
+http/test_grpc_messages http/test_hpack http/test_http2 http/test_http2_client http/test_spdy programs/test_suite_clock
 """
 SERVER_UNIT_PATHS = tuple(f"tests/server/{name}.py" for name in SERVER_UNITS.split())
 LONG_MARKS = ("slow", "waits")

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kubesim import Cluster, Quorum
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import builders, strategies
-from tests.hosting.test_control_planes import ApiException, kubernetes, status_of, urllib3
+from tests.cluster.programs.test_control_planes import ApiException, kubernetes, status_of, urllib3
 from tests.property.machines.named_kinds import SPOT_POOL
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")]

@@ -23,7 +23,7 @@ def operator(kubesim, tmp_path, monkeypatch):
     def run(declare):
         monkeypatch.setitem(sys.modules, "declared", SimpleNamespace(declare=declare))
         (tmp_path / "main.py").write_text("import declared\ndeclared.declare()")
-        kubesim.cluster.apply(Path(__file__).parents[2] / "examples/operator/site.yaml")
+        kubesim.cluster.apply(Path(__file__).parents[3] / "examples/operator/site.yaml")
         with kubesim.kopf(tmp_path / "main.py"):
             kubesim.cluster.apply(SITE)
             yield

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from kubesim import Cluster
 from kubesim.testing import builders, strategies
-from tests.hosting.test_control_planes import CONTROL_PLANE, TOPOLOGIES, core, create, kubernetes, mirror, names, secret, status_of
+from tests.cluster.programs.test_control_planes import CONTROL_PLANE, TOPOLOGIES, core, create, kubernetes, mirror, names, secret, status_of
 from tests.property.ha.cases import topologies
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")]
