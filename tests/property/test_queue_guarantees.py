@@ -122,6 +122,11 @@ def test_the_case_that_shows_a_rule(name):
     check_case((THEMES | CLUSTER_THEMES)[name].showing_case())
 
 
+@pytest.mark.parametrize("seed", [7200043, 9313003], ids=["after an early end", "after a faster run"])
+def test_with_conservative_a_lower_priority_does_not_move_into_the_room_of_the_first_unit(seed):
+    check_case(draw_case(seed, never=CLUSTER_FEATURES, queue="conservative"))
+
+
 def test_the_cases_reach_each_check():
     counts = Counter()
     for theme in THEMES.values():

@@ -23,6 +23,20 @@ def test_the_first_job_waits_for_a_later_reservation_after_an_early_end():
     assert starts(("time_limit", "cpu"), rows, [{"cpu": 4}], queue="conservative") == {"first": 0, "second": 0, "wide": 500, "small": 200}
 
 
+def test_the_first_job_does_not_wait_for_a_reservation_of_lower_priority():
+    rows = [("first", 0, 100, 1000, 1, 5), ("second", 0, 200, 200, 3, 5), ("wide", 1, 500, 500, 4, 5), ("small", 2, 300, 300, 2, 0)]
+    found = starts(("time_limit", "cpu", "priority"), rows, [{"cpu": 4}], queue="conservative")
+    assert (found["wide"], found["small"]) == (200, 700)
+
+
+def test_the_first_job_preempts_once_a_reserved_job_has_taken_its_room():
+    """At 200 "wide" has room, but "small" is due there. Evicting "low" did not make room before."""
+    rows = [("first", 0, 100, 1000, 2, 5), ("second", 0, 200, 200, 4, 5), ("low", 0, 5000, 5000, 2, 0)]
+    rows += [("wide", 1, 500, 500, 5, 5), ("small", 2, 300, 300, 3, 5)]
+    found = starts(("time_limit", "cpu", "priority"), rows, [{"cpu": 8}], queue="conservative")
+    assert (found["wide"], found["small"]) == (200, 200)
+
+
 @pytest.mark.parametrize("chooser", ["nobody", "score", "policy"])
 def test_only_user_code_may_leave_the_reserved_nodes(chooser):
     """Both nodes are free at 100. The small one is the fuller while "next" waits, and so is reserved."""

@@ -7,7 +7,8 @@ in_order.pyx and forecast.pyx explain the terms. These are the rules:
    an earlier time. gains.pyx rules out most of those searches.
 3. A unit whose start has come is *due*, and starts on its reserved nodes.
 4. If a unit gets ahead of others in the order, all from there on are dropped and booked again. So are they if a unit misses its start,
-   and all are if the nodes change, or a Pod runs where or when it was not expected to.
+   and all are if the nodes change, or a Pod runs where or when it was not expected to. The first unit gets ahead of those of lower
+   priority if only their reservations keep it from starting.
 5. A user's code still chooses the nodes of a unit that is due, among those that keep all other reservations.
 
 For example, a node has 4 cores. A job of 1 has a limit of t=1000, and one of 3 ends at t=200. A waits for 4 cores, and gets t=1000. B waits
@@ -133,7 +134,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
         cdef Py_ssize_t unit
         cdef int verdict
         self.rebooking.floors.clear()
-        if self.follow_speeds():
+        if self.follow_speeds() or (self.first_blocked >= 0 and self.must_preempt(self.first_blocked)):  # a start may have taken its room
             self.go_to_front()
         while self.phase != OVER and (reservation := self.next_reservation()) != NULL:
             unit = reservation.unit
@@ -190,18 +191,45 @@ cdef class ConservativeStrategy(InOrderStrategy):
         cdef int verdict = NOWHERE
         if reservation.start_ns == self.timeline.now_ns:
             verdict = self.start_due(reservation)
+        if verdict == NOWHERE and self.first_blocked < 0:
+            verdict = self.start_before_lower(reservation)
         if verdict == NOWHERE and self.rebooking.may_move(reservation):
             verdict = self.move(reservation)
         if verdict != NOWHERE or self.first_blocked >= 0:
             return verdict
-        # A unit that has room, and waits only for reservations, has no reason to preempt.
-        if self.has_preemption and can_preempt(self, self.job, unit) and not self.fit.can_place(unit):
+        if self.must_preempt(unit):
             self.kept.drop_from(self.cursor)
             self.phase = OVER  # the next decision follows when the preempted Pods have ended
             return ANYWHERE
         if self.quota is None or self.quota.admits(self.job, self.quota.borrowing):
             self.first_blocked = unit
         return NOWHERE
+
+    cdef inline bint must_preempt(self, Py_ssize_t unit) except -1:
+        """Return whether a unit lacks room that it would get by evicting Pods of lower priority."""
+        return self.has_preemption and can_preempt(self, self.jobs.job_P[unit], unit) and not self.fit.can_place(unit)
+
+    cdef int start_before_lower(self, Reservation *reservation) except -1:
+        """Return where the first unit starts now, if need be in the room that is reserved for units of lower priority; or NOWHERE."""
+        if self.kept.priority_at(self.kept.count - 1) >= self.kept.priority_at(self.cursor):
+            return NOWHERE
+        if not is_admitted(self, self.job, reservation.unit) or not self.fit.can_place(reservation.unit):
+            return NOWHERE
+        self.kept.hold(reservation, sign=-1)
+        cdef int verdict = self.start_anywhere(reservation)
+        if verdict != NOWHERE:
+            return verdict
+        cdef Py_ssize_t first_lower = self.kept.count - 1
+        while self.kept.priority_at(first_lower - 1) < self.kept.priority_at(self.cursor):
+            first_lower -= 1
+        self.kept.hold_from(first_lower, sign=-1)
+        verdict = self.start_anywhere(reservation)
+        self.kept.hold_from(first_lower, sign=1)
+        if verdict == NOWHERE:
+            self.kept.hold(reservation, sign=1)
+        else:
+            self.kept.drop_from(first_lower)
+        return verdict
 
     cdef int start_due(self, Reservation *reservation) except -1:
         """Return where a unit that is due starts. If it cannot, drop the reservations from its own on, and return NOWHERE."""

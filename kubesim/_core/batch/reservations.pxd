@@ -59,6 +59,8 @@ cdef class KeptReservations:
     cdef int put_first(self, Py_ssize_t job) except -1
     cdef int remove(self, Py_ssize_t position) except -1
     cdef int drop_from(self, Py_ssize_t first) except -1
+    cdef int hold_from(self, Py_ssize_t first, int64_t sign) except -1
+    cdef int64_t priority_at(self, Py_ssize_t position) noexcept
 
     cdef int hold(self, Reservation *reservation, int64_t sign) except -1
     cdef int replace(self, Reservation *reservation, int64_t start_ns) except -1

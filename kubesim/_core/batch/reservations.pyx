@@ -149,6 +149,16 @@ cdef class KeptReservations:
             self.items[position].seen_gains = -1
         return 0
 
+    cdef int hold_from(self, Py_ssize_t first, int64_t sign) except -1:
+        """Do ``hold`` for the reservations from a position on."""
+        cdef Py_ssize_t position
+        for position in range(first, self.count):
+            self.hold(&self.items[position], sign)
+        return 0
+
+    cdef int64_t priority_at(self, Py_ssize_t position) noexcept:
+        return self.jobs.priority_J[self.jobs.job_P[self.items[position].unit]]
+
     # ---- one reservation -----------------------------------------------------------------------------------------------------
 
     cdef int hold(self, Reservation *reservation, int64_t sign) except -1:

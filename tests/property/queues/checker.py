@@ -309,7 +309,7 @@ class Checker:
                 if history.is_possible(unit) and can_preempt and not has_endless_jobs:
                     raise Violation("work", job.arrival, f"{unit} fits on empty nodes, but never ends")
                 continue
-            # A preempted unit begins anew, and a suspended one goes on.
+            # A preempted unit begins again, and a suspended one goes on.
             worked = unit.progress(NEVER)[0] if self._rules.suspends else unit.runs[-1].end - unit.runs[-1].start
             if not (self._failures or self._has_deployment) and worked != length:
                 raise Violation("work", job.arrival, f"{unit} does not run for {length / SECOND:g} s")

@@ -158,7 +158,7 @@ class Decision:
         return OWN if is_own else BORROWED
 
     def _ranked_again(self, scan, started_unit):
-        """A start may change the order of a fair-share queue. The pass then begins anew, without reservations."""
+        """A start may change the order of a fair-share queue. The pass then begins again, without reservations."""
         waiting = tuple(unit for unit in scan.order if unit is not started_unit)
         order = self._order(waiting, self._all_starts[: len(self._all_starts) - len(scan.starts)])
         if order == waiting:

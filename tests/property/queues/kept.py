@@ -3,7 +3,8 @@
 1. A unit that cannot start gets the earliest start that leaves all other reservations in place, with nodes and quota.
 2. After an end, each unit in turn is taken out and booked again. It keeps its reservation unless it gets an earlier one.
 3. A unit that is due starts on its reserved nodes.
-4. All reservations from a unit that gets ahead of others on are made anew, and all if a run outlasts its estimate.
+4. If a unit gets ahead of others, those are booked again. All are if a run outlasts its estimate. The first unit gets ahead of those of
+   lower priority if only their reservations keep it from starting.
 5. If user code places the Pods, a unit that is due may take any nodes that leave the other reservations in place.
 
 So no unit starts later than its first reservation, unless rule 4 applies. The results do not show which nodes were reserved. This searches
@@ -44,6 +45,7 @@ class Pass(NamedTuple):
     reserved: dict  # by unit: its booking, or None if it fits at no time
     left: tuple  # the units that have yet to get their turn
     own_turns: tuple  # with borrowing, those of them that the first traversal has yet to reach
+    is_blocked: bool = False  # whether a unit that its quota admits has had its turn, and waits
 
 
 class Stretch:
@@ -89,11 +91,26 @@ class Stretch:
         is_due = old is not None and old.start == instant.now
         may_move = is_due or instant.is_round or unit not in state.reserved
         others = {each: booking for each, booking in state.reserved.items() if each is not unit}
-        if unit in instant.starts and may_move and self._start(state._replace(reserved=others), instant.starts[unit], old):
-            return True
+        lower = set() if state.is_blocked or is_due else {each for each in instant.order if each.job.priority < unit.job.priority}
+        not_lower = state._replace(reserved={each: booking for each, booking in others.items() if each not in lower})
+        if run := instant.starts.get(unit):
+            if (may_move or lower) and self._start(state._replace(reserved=others), run, old):
+                return True
+            if lower and not self._can_start(state._replace(reserved=others), unit) and self._start(not_lower, run, old):
+                return True
         if is_due:
             return self._fail(state, "late", f"{unit} does not start as it was reserved")
+        if lower and self._can_start(not_lower, unit):
+            return self._fail(state, "order", f"{unit} waits for reservations of lower priority")
+        if self._history.admits(unit.job, charged_at(state.runs, instant.now), self._history.borrowing):
+            state = state._replace(is_blocked=True)
         return self._move(state, unit, others) if may_move else self._go_on(state)
+
+    def _can_start(self, state, unit):
+        now = self._instants[state.index].now
+        bookings = self._bookings(state)
+        has_its_quota = has_quota(self._history, bookings, unit, now, now + unit.job.estimate)
+        return has_its_quota and is_sure_to_fit_now(self._history, bookings, unit, now)
 
     def _next_turn(self, state, instant):
         """Return the state without the next unit, and that unit. With borrowing, the jobs within their own quota come first."""
@@ -149,7 +166,7 @@ class Stretch:
         history = self._history
         now = self._instants[state.index].now
         bookings = self._bookings(state._replace(reserved=others))
-        if has_quota(history, bookings, unit, now, now + unit.job.estimate) and is_sure_to_fit_now(history, bookings, unit, now):
+        if self._can_start(state._replace(reserved=others), unit):
             return self._fail(state, "idle", f"{unit} fits and would delay no reservation, but waits")
         old = state.reserved.get(unit)
         choices = earliest_bookings(history, bookings, unit, after=now, before=NEVER if old is None else old.start)
