@@ -1,0 +1,111 @@
+# Keep the queue's records of units and nodes in step with the Pods that are bound and that end. dispatcher.pyx includes this file.
+
+cdef enum:  # the kinds of entry in ``Bookkeeper.ends``
+    POD_ENDED, UNIT_INTERRUPTED
+
+
+@cython.final
+cdef class Bookkeeper:
+    """Changes ``Jobs`` and ``NodeResources``, and reports each change to the strategy and to the fair shares.
+
+    A bound Pod is recorded at once. An end is only noted, and ``process_ends`` frees its resources in a later step.
+    """
+
+    cdef DecisionLoop loop        # only its clock is used
+    cdef Strategy strategy
+    cdef Jobs jobs
+    cdef NodeResources resources
+    cdef FairShares shares        # None unless the queue's order goes by fair shares
+    cdef object nodes             # maps node names to rows, and Pods to their GPUs
+    cdef NodeModel model          # adapts ``resources`` to the jobs that have arrived; None if there is nothing to adapt
+    cdef Fifo ends                # what ``process_ends`` has yet to handle: each entry is a kind, followed by a Pod or a unit
+    cdef bint has_one_row         # ``resources`` has a single, fixed row, so a Pod's node need not be looked up
+    cdef bint expects_new_nodes   # a Pod may be bound to a node that ``resources`` does not have yet
+    cdef dict row_by_name         # a cache, until the nodes change
+
+    def __init__(self, DecisionLoop loop not None, Strategy strategy not None, FairShares shares, nodes):
+        self.loop = loop
+        self.strategy = strategy
+        self.jobs = strategy.jobs
+        self.resources = strategy.resources
+        self.shares = shares
+        self.nodes = nodes
+        self.model = nodes.model
+        self.ends = Fifo()
+        self.has_one_row = strategy.resources.row_count == 1 and not nodes.may_change
+        self.expects_new_nodes = nodes.may_change and not strategy.allocates
+        self.row_by_name = {}
+
+    cdef int set_state(self, Py_ssize_t unit, int state) except -1:
+        self.jobs.set_state(unit, state, self.loop.now_ns())
+        return self.strategy.unit_changed(unit)
+
+    cdef bint adapt_model(self, Py_ssize_t job) except -1:
+        """Make the model of the nodes as detailed as a new job needs. Return whether that has changed ``resources``."""
+        cdef Py_ssize_t mask_count = len(self.model.masks)
+        cdef bint has_changed = self.model.admit(job)
+        if has_changed and self.resources.is_pooled:
+            self.strategy.nodes_pooled()
+        if self.shares is not None and len(self.model.masks) > mask_count:  # more nodes may count in the totals
+            self.shares.have_nodes_changed = True
+        return has_changed
+
+    cdef Py_ssize_t row_of(self, node_name) except -2:
+        """Return the index of a node in ``resources``."""
+        if self.has_one_row:
+            return 0
+        if self.expects_new_nodes:
+            return self.nodes.row_of(node_name)  # which also adds a new node
+        row = self.row_by_name.get(node_name)
+        if row is None:
+            row = self.row_by_name[node_name] = self.nodes.row_of(node_name)
+        return row
+
+    cdef inline bint is_on_node(self, Py_ssize_t pod) except -1:
+        return self.resources.row_P[pod] >= 0
+
+    cdef inline int add_pod(self, Py_ssize_t pod, Py_ssize_t row) except -1:
+        """Record that the scheduler has bound a Pod."""
+        if self.has_one_row:  # it may stand for all nodes
+            row = 0
+        cdef bint tracks_single_gpus = self.resources.width > self.resources.resource_count  # each GPU then has an extra column
+        gpus = self.nodes.devices_of(pod, row) if tracks_single_gpus else ()
+        self.resources.add_pod(pod, row if self.model is None else self.model.row_for(pod, row), gpus)
+        self.strategy.pod_added(pod, self.loop.now_ns())
+        self.jobs.count_bound(pod, 1)
+        if self.shares is not None:
+            self.shares.on_pod_bound(pod, self.loop.now_ns())
+        return 0
+
+    cdef inline int note_end(self, Py_ssize_t pod) except -1:
+        push(self.ends, POD_ENDED)
+        push(self.ends, pod)
+        if self.shares is not None:
+            self.shares.on_pod_end(pod, self.loop.now_ns())
+        return 0
+
+    def note_interruption(self, Py_ssize_t unit):
+        """Note that an interrupted unit must be queued again, once the ends of its Pods have been processed."""
+        push(self.ends, UNIT_INTERRUPTED)
+        push(self.ends, unit)
+
+    cdef int process_ends(self) except -1:
+        """Free the resources of the Pods that have ended, and queue interrupted units again."""
+        while not is_empty(self.ends):
+            if pop(self.ends) == POD_ENDED:
+                self.free_pod(pop(self.ends))
+            else:
+                self.set_state(pop(self.ends), WAITING)
+        return 0
+
+    cdef inline int free_pod(self, Py_ssize_t pod) except -1:
+        cdef Py_ssize_t unit = unit_of(self.jobs, pod)
+        if self.is_on_node(pod):
+            self.strategy.pod_leaving(pod)
+            self.resources.remove_pod(pod)
+            self.jobs.count_bound(pod, -1)
+            if self.shares is not None:
+                self.shares.on_pod_freed(pod)
+        if not self.jobs.bound_P[unit]:
+            self.set_state(unit, ABSENT)  # the unit has ended
+        return 0

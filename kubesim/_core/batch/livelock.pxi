@@ -1,0 +1,84 @@
+# Notice a queue that keeps deciding although no job gets anywhere, so that its replay still ends. dispatcher.pyx includes this file.
+#
+# There are three such cases, each with its limit:
+
+cdef enum:
+    NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
+    IDLE_INTERVALS_MAX = 1000  # after this many intervals in which no unit was about to end, the intervals no longer keep a run going
+    RESTARTS_MAX = 10  # once this many decisions have suspended units and then found the scheduler late, it gets more time
+
+
+@cython.final
+cdef class LivelockGuard:
+    cdef JobFeed player
+    cdef Jobs jobs
+    cdef NodeResources resources
+    cdef bint is_polled
+    cdef bint decides_unprompted       # with an interval or an allocator, decisions recur although no job arrives or ends
+    cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
+    cdef bint has_suspended            # the current decision has suspended a unit
+    cdef Py_ssize_t restart_count      # the decisions that did so and were abandoned, since the last change or timer
+    cdef Py_ssize_t idle_count         # the intervals in a row without a change, and without a unit that was about to end
+
+    def __init__(self, JobFeed player not None, Strategy strategy not None, int64_t interval_ns, bint is_polled):
+        self.player = player
+        self.jobs = strategy.jobs
+        self.resources = strategy.resources
+        self.is_polled = is_polled
+        self.decides_unprompted = interval_ns != 0 or strategy.allocates
+
+    cdef inline int note_change(self) except -1:
+        """Note an event that the queue has not caused itself."""
+        self.restart_count = 0
+        return self.end_idle_intervals()
+
+    # ---- suspensions without progress ----------------------------------------------------------------------------------------
+
+    cdef inline void note_progress(self) noexcept:
+        self.no_progress_count = 0
+
+    cdef inline void note_suspension(self, bint has_progressed) noexcept:
+        self.no_progress_count = 0 if has_progressed else self.no_progress_count + 1
+
+    cdef int check_progress(self) except -1:
+        if self.no_progress_count > NO_PROGRESS_MAX and self.decides_unprompted:
+            raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above the restart cost")
+        return 0
+
+    # ---- a scheduler that is late for every decision -------------------------------------------------------------------------
+
+    cdef inline void note_late_scheduler(self) noexcept:
+        self.restart_count += self.has_suspended
+
+    cdef inline Py_ssize_t extra_cycles(self) noexcept:
+        """Return how many more scheduling cycles the queue waits for a unit than the unit has Pods.
+
+        Each suspension makes the scheduler retry the Pods that wait, so it can be late for every decision. Ranks that depend on what runs
+        would then suspend units for ever. So the time grows until the queue comes to rest.
+        """
+        return max(0, self.restart_count - RESTARTS_MAX)
+
+    # ---- intervals in which no unit nears its end ----------------------------------------------------------------------------
+
+    cdef bint is_wait_futile(self) except -1:
+        """Count an interval, and return whether later ones can no longer bring the end of a unit nearer.
+
+        A running unit that should end may be stuck: on a node without power, or at a speed of 0. Another decision may still start or
+        suspend other units, so the queue goes on for a while, unless no node takes Pods.
+        """
+        cdef Py_ssize_t row
+        cdef Progress progress = self.jobs.progress
+        if self.is_polled or progress.exits.handle:  # the array loop has neither faults nor speeds; or a unit's end has a timer
+            self.end_idle_intervals()
+            return False
+        if not progress.ending_count and all([self.resources.is_closed(row) for row in range(self.resources.row_count)]):
+            return True
+        self.idle_count += 1
+        self.player.has_idle_rounds = self.idle_count > IDLE_INTERVALS_MAX
+        return self.player.has_idle_rounds
+
+    cdef inline int end_idle_intervals(self) except -1:
+        if self.idle_count:
+            self.idle_count = 0
+            self.player.has_idle_rounds = False
+        return 0

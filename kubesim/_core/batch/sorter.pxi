@@ -1,0 +1,53 @@
+# Sort the queue when a decision begins, and again after a start that may have changed the order. dispatcher.pyx includes this file.
+#
+# A user's rank function is called when a decision begins. If it has read *holdings*, the values that a start changes, it is called again
+# after each start. If that changes the order, the decision goes back to the front of the queue. The built-in ranks by fair share act like
+# such a function.
+
+
+@cython.final
+cdef class Sorter:
+    """Has the strategy sort the queue, and notes which holdings a rank function reads meanwhile."""
+
+    cdef Strategy strategy
+    cdef bint ranks_by_shares
+    cdef bint rank_reads_holdings  # the last call of the rank function has read a holding
+    cdef set holdings_read, holdings_ranked_by  # as the attributes of ``Dispatcher``
+
+    def __init__(self, Strategy strategy not None, bint ranks_by_shares):
+        self.strategy = strategy
+        self.ranks_by_shares = ranks_by_shares
+        self.rank_reads_holdings = ranks_by_shares
+        self.holdings_ranked_by = set()
+
+    cdef inline int sort(self, int64_t now_ns, bint is_after_start) except -1:
+        if self.holdings_read:  # a policy may have read some too
+            self.holdings_read.clear()
+        if is_after_start:
+            (<InOrderStrategy> self.strategy).rank_again(now_ns)
+        else:
+            self.strategy.begin(now_ns)
+        if self.holdings_read is None:
+            return 0
+        self.rank_reads_holdings = len(self.holdings_read) > 0
+        if self.rank_reads_holdings:
+            self.holdings_ranked_by |= self.holdings_read
+        return 0
+
+    cdef bint order_still_matters(self, bint has_autoscaler) except -1:
+        """After a start, return whether the rest of the decision should follow a new order."""
+        if self.strategy.suspends:  # the new order could suspend the unit that has just started, and so on for ever
+            return False
+        cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
+        if strategy.phase != SCANNING:  # the user has chosen the job, or the decision ends with a preemption
+            return False
+        if self.ranks_by_shares and not may_needless_ranking_show(strategy, has_autoscaler):  # a ranking costs less than the test below
+            return True
+        return strategy.can_start_any(counts_preemption=True)
+
+
+cdef inline bint may_needless_ranking_show(InOrderStrategy strategy, bint has_autoscaler) noexcept:
+    """Return whether a ranking could change a result although no ranked job can start."""
+    if has_autoscaler or not strategy.jobs.ending_count:  # an autoscaler sees the order, or the first job may be given up
+        return True
+    return strategy.order.has_joined or strategy.keeps_reservations  # a job that has joined could start, or be reserved in turn
