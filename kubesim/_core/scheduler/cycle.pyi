@@ -6,31 +6,16 @@ A ``row`` is a node's index in the scheduler's node table. The .pyx file documen
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.kernel.random import Stream
 from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim._core.scheduler.relations import RelationPlanner
-from kubesim._core.scheduler.scan import Scan, Step
+from kubesim._core.scheduler.scan import Step
 from kubesim.scheduler.placement.cycle_source import CycleSource
-from kubesim.scheduler.plugins.default_preemption import DefaultPreemption
-
-HAS_DEVICES: str
-NAMES_NODE: str
-NO_NODES: str
-OTHER: str
 
 class Undecided:
     reason: str
     def __init__(self, reason: str) -> None: ...
-
-class FixedPlan:
-    def __init__(self, scan: Scan, filters: tuple[Step, ...], later: tuple[Step, ...], samples: bool) -> None: ...
-
-class PostFilter:
-    def __init__(
-        self, before: tuple[str, ...], after: tuple[str, ...], preemption: DefaultPreemption | None, stream: Stream | None
-    ) -> None: ...
 
 class CompiledCycle:
     placed_count: int

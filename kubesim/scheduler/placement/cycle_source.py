@@ -15,11 +15,12 @@ from collections.abc import Callable
 from functools import cached_property, partial
 from typing import cast
 
-from kubesim._core.scheduler.cycle import FixedPlan, PostFilter
+from kubesim._core.scheduler.cycle_inputs import FixedPlan
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.fits import filter_codes
 from kubesim._core.scheduler.messages import FailureMessages
 from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.post_filter import PostFilter
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.contract import PostFilterResult, Prepared
 from kubesim.scheduler.framework.diagnosis import Diagnosis, histogram_of

@@ -30,14 +30,14 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from kubesim._core.scheduler import cycle
+from kubesim._core.scheduler import cycle_inputs
 from kubesim.scheduler.placement.plugin_work import PluginWork
 
 # The reasons that the compiled cycle finds itself.
-HAS_DEVICES = cycle.HAS_DEVICES  # "ResourceClaims"
-NAMES_NODE = cycle.NAMES_NODE
-NO_NODES = cycle.NO_NODES
-OTHER = cycle.OTHER  # "unusual amounts, or a full diagnosis"
+HAS_DEVICES = cycle_inputs.HAS_DEVICES  # "ResourceClaims"
+NAMES_NODE = cycle_inputs.NAMES_NODE
+NO_NODES = cycle_inputs.NO_NODES
+OTHER = cycle_inputs.OTHER  # "unusual amounts, or a full diagnosis"
 # The reasons that the Python code finds while it prepares a Pod for that cycle.
 CUSTOM = "custom plugin or extender"
 HAS_VOLUMES = "volumes"

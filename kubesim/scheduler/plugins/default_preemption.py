@@ -42,7 +42,7 @@ ABSOLUTE_MAX = 2**31 - 1  # more than any cluster's nodes, and small enough for 
 
 
 class DefaultPreemption(Plugin):
-    """The PostFilter plugin that selects victims. The compiled fast path (``_core/scheduler/cycle.pyx``) also reads its attributes.
+    """The PostFilter plugin that selects victims. The compiled one (``_core/scheduler/post_filter.pyx``) also reads its attributes.
 
     Attributes:
         percentage: ``minCandidateNodesPercentage``: the search stops once this share of the searched nodes are candidates.
