@@ -1,14 +1,27 @@
 import numpy as np
 from numpy.typing import NDArray
 
+from kubesim._core.batch.intake import Derivation
 from kubesim._core.batch.node_resources import NodeResources
 
-class JobDescriptions:
+class JobDescriptions(Derivation):
     smallest_pod_JR: NDArray[np.int64]
     count_J: NDArray[np.int64]
     has_unequal_pods_J: NDArray[np.bool_]
-    shape_J: NDArray[np.int64]
-    def __init__(self, resources: NodeResources, has_gpu_shares: bool) -> None: ...
-    def describe(self, start: int, stop: int) -> None: ...
-    def number_shapes(self, start: int, stop: int) -> int: ...
-    def write_sizes(self, size_JX: NDArray[np.int64], start: int, stop: int, suspends: bool) -> None: ...
+    def __init__(self, resources: NodeResources) -> None: ...
+
+class Shapes(Derivation):
+    def __init__(self, shape_J: NDArray[np.int64], descriptions: JobDescriptions) -> None: ...
+
+class TrialNeeds(Derivation):
+    def __init__(self, need_J: NDArray[np.uint8], descriptions: JobDescriptions, needs_scheduler: bool) -> None: ...
+
+class Sizes(Derivation):
+    def __init__(
+        self,
+        size_JX: NDArray[np.int64],
+        descriptions: JobDescriptions,
+        duration_ns_J: NDArray[np.int64] | None,
+        has_gpu_shares: bool,
+        suspends: bool,
+    ) -> None: ...

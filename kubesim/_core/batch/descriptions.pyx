@@ -1,102 +1,177 @@
-"""``JobDescriptions``: what a batch queue derives from each job's Pods.
+"""What a batch queue derives from the Pods of each job. Each class is a ``Derivation``, which a ``JobIntake`` (intake.pyx) runs.
 
-Each method takes a range of jobs. A replay passes all its jobs before the run, or each submitted job as it arrives.
 Array suffixes: J jobs, R resources, X the columns of a size or a shape.
 """
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcmp, memcpy
 
+from kubesim._core.batch.intake cimport Derivation, JobRange
+from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.node_resources cimport NodeResources
-from kubesim._core.batch.summaries cimport GPU_MILLI, POD_COUNT, REQUESTS
+from kubesim._core.batch.strategy cimport TRIAL_ALWAYS, TRIAL_IF_TIGHT, TRIAL_NEVER
+from kubesim._core.batch.summaries cimport GPU_MILLI, POD_COUNT, REQUESTS, RUN_TIME_NS
+from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
 
 cdef enum:  # the columns of a shape
     SHAPE_MASK
+    SHAPE_PRIORITY
     SHAPE_COUNT
     SHAPE_UNEQUAL_JOB  # the job itself if its Pods are unequal, and otherwise -1
     SHAPE_REQUESTS
 
 
 @cython.final
-cdef class JobDescriptions:
-    """Holds the results as arrays.
+cdef class JobDescriptions(Derivation):
+    """The facts on which the other classes build.
 
     Args:
         resources: Has the jobs, their masks and the requests of their Pods.
-        has_gpu_shares: Whether any Pod may request a fraction of a GPU.
 
     Attributes:
         smallest_pod_JR: The requests of each job's last Pod, which is its smallest.
         count_J: How many Pods of each job must start together.
         has_unequal_pods_J: Whether a job's Pods have different requests.
-        shape_J: A number that is equal for jobs that fit in the same places. Each job with unequal Pods has one of its own.
     """
 
-    def __init__(self, NodeResources resources not None, bint has_gpu_shares):
+    cdef Jobs jobs
+    cdef NodeResources resources
+    cdef readonly object smallest_pod_JR, count_J, has_unequal_pods_J
+    cdef int64_t[:, ::1] smallest_JR  # this and the next two are views of those arrays
+    cdef int64_t[::1] counts_J
+    cdef uint8_t[::1] is_unequal_J
+
+    def __init__(self, NodeResources resources not None):
         job_count = resources.jobs.size_J.shape[0]
         self.jobs = resources.jobs
         self.resources = resources
-        self.has_gpu_shares = has_gpu_shares
         if job_count == resources.request_PR.shape[0]:
             self.smallest_pod_JR = np.asarray(resources.request_PR)
         else:
             self.smallest_pod_JR = np.empty((job_count, resources.resource_count), np.int64)
         self.count_J = np.empty(job_count, np.int64)
         self.has_unequal_pods_J = np.empty(job_count, bool)
-        self.shape_J = np.zeros(job_count, np.int64)
         self.smallest_JR = self.smallest_pod_JR
         self.counts_J = self.count_J
-        self.shapes_J = self.shape_J
         self.is_unequal_J = self.has_unequal_pods_J.view(np.uint8)
 
-    cpdef void describe(self, Py_ssize_t start, Py_ssize_t stop) noexcept:
-        """Set the smallest Pod, the count, and whether the Pods are unequal. The other methods need these."""
+    cdef int fill(self, JobRange jobs) except -1:
         cdef size_t request_bytes = self.resources.resource_count * sizeof(int64_t)
         cdef const int64_t *first_R
         cdef const int64_t *last_R
         cdef Py_ssize_t job
-        for job in range(start, stop):
+        for job in range(jobs.first_job, jobs.end_job):
             first_R = &self.resources.request_PR[self.jobs.first_pod_J[job], 0]
             last_R = first_R + (self.jobs.size_J[job] - 1) * self.resources.resource_count
             if &self.smallest_JR[job, 0] != last_R:  # it is the same array if each job has one Pod
                 memcpy(&self.smallest_JR[job, 0], last_R, request_bytes)
             self.counts_J[job] = self.jobs.size_J[job] if self.jobs.gang_J[job] else 1
             self.is_unequal_J[job] = first_R != last_R and memcmp(first_R, last_R, request_bytes) != 0
-
-    cpdef int number_shapes(self, Py_ssize_t start, Py_ssize_t stop) except -1:
-        """Set ``shape_J``. Shapes are numbered from 0, in the order in which they first occur."""
-        cdef Py_ssize_t job, width = self.resources.resource_count
-        if self.shape_numbers is None:
-            self.shape_numbers = {}
-            self.shape_X = np.empty(<int> SHAPE_REQUESTS + width, np.int64)
-        cdef int64_t *shape_X = &self.shape_X[0]
-        for job in range(start, stop):
-            shape_X[<int> SHAPE_MASK] = self.resources.mask_J[job]
-            shape_X[<int> SHAPE_COUNT] = self.counts_J[job]
-            shape_X[<int> SHAPE_UNEQUAL_JOB] = job if self.is_unequal_J[job] else -1
-            memcpy(&shape_X[<int> SHAPE_REQUESTS], &self.smallest_JR[job, 0], width * sizeof(int64_t))
-            key = PyBytes_FromStringAndSize(<char *> shape_X, self.shape_X.shape[0] * sizeof(int64_t))
-            self.shapes_J[job] = self.shape_numbers.setdefault(key, len(self.shape_numbers))
         return 0
 
-    cpdef void write_sizes(self, int64_t[:, ::1] size_JX, Py_ssize_t start, Py_ssize_t stop, bint suspends) noexcept:
-        """Write each job's size (see summaries.pxd), apart from its run time.
 
-        A queue that ``suspends`` plans with a gang's first Pod, which in an edited trace may be smaller than its last.
-        """
-        cdef Py_ssize_t job, pod, resource, last_pod, width = self.resources.resource_count
-        cdef int64_t *request_R
-        for job in range(start, stop):
-            last_pod = self.jobs.first_pod_J[job] + self.jobs.size_J[job] - 1
-            size_JX[job, <int> POD_COUNT] = self.counts_J[job]
-            size_JX[job, <int> GPU_MILLI] = self.resources.gpu_milli_P[last_pod] if self.has_gpu_shares else 0
-            request_R = &size_JX[job, <int> REQUESTS]
-            memcpy(request_R, &self.smallest_JR[job, 0], width * sizeof(int64_t))
-            if suspends:
-                for pod in range(self.jobs.first_pod_J[job], last_pod):
-                    for resource in range(width):
-                        request_R[resource] = min(request_R[resource], self.resources.request_PR[pod, resource])
+@cython.final
+cdef class Shapes(Derivation):
+    """Writes a number that is equal for jobs that fit in the same places. Each job with unequal Pods has one of its own.
+
+    Shapes are numbered from 0, in the order in which they first occur.
+    """
+
+    cdef JobDescriptions descriptions
+    cdef int64_t[::1] shape_J
+    cdef int64_t[::1] shape_X  # scratch space
+    cdef dict numbers
+
+    def __init__(self, shape_J, JobDescriptions descriptions not None):
+        self.descriptions = descriptions
+        self.shape_J = shape_J
+        self.shape_X = np.empty(<int> SHAPE_REQUESTS + descriptions.resources.resource_count, np.int64)
+        self.numbers = {}
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef JobDescriptions described = self.descriptions
+        cdef int64_t *shape_X = &self.shape_X[0]
+        cdef Py_ssize_t job
+        for job in range(jobs.first_job, jobs.end_job):
+            shape_X[<int> SHAPE_MASK] = described.resources.mask_J[job]
+            shape_X[<int> SHAPE_PRIORITY] = described.jobs.priority_J[job]
+            shape_X[<int> SHAPE_COUNT] = described.counts_J[job]
+            shape_X[<int> SHAPE_UNEQUAL_JOB] = job if described.is_unequal_J[job] else -1
+            memcpy(&shape_X[<int> SHAPE_REQUESTS], &described.smallest_JR[job, 0], described.resources.resource_count * sizeof(int64_t))
+            key = PyBytes_FromStringAndSize(<char *> shape_X, self.shape_X.shape[0] * sizeof(int64_t))
+            self.shape_J[job] = self.numbers.setdefault(key, len(self.numbers))
+        return 0
+
+
+@cython.final
+cdef class TrialNeeds(Derivation):
+    """Writes when a job needs a trial, as ``FitTest`` takes it: always with ``needs_scheduler``, and else only for a gang of unequal Pods."""
+
+    cdef JobDescriptions descriptions
+    cdef uint8_t[::1] need_J
+    cdef bint needs_scheduler
+
+    def __init__(self, need_J, JobDescriptions descriptions not None, bint needs_scheduler):
+        self.descriptions = descriptions
+        self.need_J = need_J
+        self.needs_scheduler = needs_scheduler
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef Py_ssize_t job
+        for job in range(jobs.first_job, jobs.end_job):
+            if self.needs_scheduler:
+                self.need_J[job] = TRIAL_ALWAYS
+            elif self.descriptions.is_unequal_J[job] and self.descriptions.jobs.gang_J[job]:
+                self.need_J[job] = TRIAL_IF_TIGHT
+            else:
+                self.need_J[job] = TRIAL_NEVER
+        return 0
+
+
+@cython.final
+cdef class Sizes(Derivation):
+    """Writes each job's *size*, whose columns summaries.pxd explains.
+
+    Args:
+        duration_ns_J: The durations if the queue backfills. With None, all run times are 0.
+        has_gpu_shares: Whether any Pod may request a fraction of a GPU.
+        suspends: Whether the queue does. It then plans with a gang's first Pod, which in an edited trace may be smaller than its last.
+    """
+
+    cdef JobDescriptions descriptions
+    cdef int64_t[:, ::1] size_JX
+    cdef const int64_t[:] duration_ns_J
+    cdef bint has_gpu_shares, suspends
+
+    def __init__(self, size_JX, JobDescriptions descriptions not None, duration_ns_J, bint has_gpu_shares, bint suspends):
+        self.descriptions = descriptions
+        self.size_JX = size_JX
+        self.duration_ns_J = duration_ns_J
+        self.has_gpu_shares = has_gpu_shares
+        self.suspends = suspends
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef NodeResources resources = self.descriptions.resources
+        cdef Py_ssize_t job, pod, resource, first_pod, last_pod
+        cdef int64_t *size_X
+        for job in range(jobs.first_job, jobs.end_job):
+            first_pod = resources.jobs.first_pod_J[job]
+            last_pod = first_pod + resources.jobs.size_J[job] - 1
+            size_X = &self.size_JX[job, 0]
+            size_X[<int> RUN_TIME_NS] = 0 if self.duration_ns_J is None else self.longest_run_ns(job)
+            size_X[<int> POD_COUNT] = self.descriptions.counts_J[job]
+            size_X[<int> GPU_MILLI] = resources.gpu_milli_P[last_pod] if self.has_gpu_shares else 0
+            memcpy(&size_X[<int> REQUESTS], &self.descriptions.smallest_JR[job, 0], resources.resource_count * sizeof(int64_t))
+            for pod in range(first_pod, last_pod if self.suspends else first_pod):
+                for resource in range(resources.resource_count):
+                    size_X[<int> REQUESTS + resource] = min(size_X[<int> REQUESTS + resource], resources.request_PR[pod, resource])
+        return 0
+
+    cdef inline int64_t longest_run_ns(self, Py_ssize_t job) noexcept:
+        """Return a first guess, which ``JobFilter.shorten`` corrects."""
+        cdef int64_t longest_ns = max(self.duration_ns_J[job], self.descriptions.jobs.limit_ns_J[job])
+        return ENDLESS if longest_ns < 0 else longest_ns

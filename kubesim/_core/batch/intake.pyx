@@ -1,131 +1,214 @@
-"""``JobIntake``: fill in a batch queue's arrays for a job that was submitted during the run, once it is in the trace.
+"""``JobIntake``: fill the arrays that a batch queue derives from the jobs of a trace, such as their priorities and their demands for quota.
 
-The queue was built for a trace that is mostly spare room. That trace ends with a *sample*, a job that never arrives, for each of its Pod
-templates. What depends only on the template is copied from there.
+A ``Derivation`` computes such an array for a range of jobs. Every replay runs it once, for the whole trace. In a run that takes jobs, that
+trace is mostly spare room, so the derivation runs again for each job that arrives. studies/replay/batch/intake.py creates the arrays.
 
-Array suffixes: J jobs, P Pods, R the trace's resources, which in such a trace are all in the queue's model, H those of the fair shares,
-K those that quotas limit; O owners.
+Array suffixes: J jobs, P Pods, T Pod templates, O owners, R the trace's resources, X the resources that a caller asks for.
 """
 
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
-from libc.string cimport memcpy
 
-from kubesim._core.batch.descriptions cimport JobDescriptions
-from kubesim._core.batch.holdings cimport Holdings
-from kubesim._core.batch.in_order cimport InOrderStrategy
-from kubesim._core.batch.job_filter cimport JobFilter
-from kubesim._core.batch.jobs cimport Jobs
-from kubesim._core.batch.node_resources cimport NodeResources
-from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.shares cimport FairShares
-from kubesim._core.batch.strategy cimport TRIAL_IF_TIGHT, TRIAL_NEVER, Strategy
-from kubesim._core.batch.summaries cimport RUN_TIME_NS
-from kubesim._core.replay.position cimport ENDLESS
+from kubesim._core.batch.node_resources cimport WHOLE_GPU
+from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np
 
+cdef object asarray = np.asarray
+cdef object INT64 = np.dtype(np.int64)
 
-@cython.final
+
+cdef class Derivation:
+    """The rule for one or more arrays."""
+
+    cdef int fill(self, JobRange jobs) except -1:
+        """Write the entries of some jobs, or of their Pods."""
+        raise NotImplementedError
+
+
 cdef class JobIntake:
-    """The dispatcher calls ``add`` for each arriving job.
+    """Runs the derivations of one trace. ``takes_jobs`` says whether jobs are written into that trace during the run."""
 
-    Args:
-        trace: The ``OpenTrace``.
-        strategy: Leads to most parts of the queue.
-        nodes: The ``QueueNodes``.
-        rank_J: Gets each job's rank by priority. The parts that read it break ties by arrival.
-    """
+    def __init__(self, trace, bint takes_jobs):
+        self.all_jobs = JobRange(0, trace.job_count, 0, trace.pod_count)
+        if takes_jobs:
+            self.derivations = []
+            self.first_pod_J = trace.first_pod_J
+            self.size_J = trace.size_J
 
-    cdef Strategy strategy
-    cdef Jobs jobs
-    cdef NodeResources resources
-    cdef Py_ssize_t first_sample
-    cdef Py_ssize_t share_column  # that of the thousandths of GPUs, or -1
-    cdef JobDescriptions descriptions
-    cdef const int64_t[:, ::1] requests_PR
-    cdef const int64_t[::1] template_J, limit_ns_J
-    cdef int64_t[::1] rank_J
-    cdef Holdings holdings        # None without fair shares
-    cdef Quota quota              # None without quotas
-    cdef const int64_t[:, ::1] share_source_H2, quota_source_K2
-    cdef const uint8_t[:, ::1] is_limited_OK
-
-    def __init__(self, trace, Strategy strategy not None, nodes, rank_J):
-        self.strategy = strategy
-        self.jobs = strategy.jobs
-        self.resources = strategy.resources
-        self.rank_J = rank_J
-        self.first_sample = trace.job_count - len(trace.templates)
-        self.share_column = nodes.share_column
-        self.descriptions = nodes.descriptions
-        self.requests_PR = trace.requests_PR
-        self.template_J = trace.template_J
-        self.limit_ns_J = trace.time_limit_ns_J
-
-    def use_shares(self, FairShares shares not None, source_H2):
-        """Also fill in what the Pods hold. A resource's *source* is a column of the queue's requests, and a factor."""
-        self.holdings = shares.holdings
-        self.share_source_H2 = source_H2
-
-    def use_quota(self, Quota quota not None, source_K2, is_limited_OK):
-        """Also fill in what each job demands of its owner's quota."""
-        self.quota = quota
-        self.quota_source_K2 = source_K2
-        self.is_limited_OK = is_limited_OK.view(np.uint8)
+    cpdef int follow(self, Derivation derivation) except -1:
+        """Run a derivation for the whole trace now, and for each later job after those that were followed earlier."""
+        if self.derivations is not None:
+            self.derivations.append(derivation)
+        return derivation.fill(self.all_jobs)
 
     def add(self, Py_ssize_t job):
-        cdef Py_ssize_t pod
-        self.jobs.search_start_J[job] = self.jobs.first_pod_J[job]
-        (<int64_t *> &self.jobs.limit_ns_J[job])[0] = self.limit_ns_J[job]
-        self.copy_sample(job, self.first_sample + self.template_J[job])
-        for pod in range(self.jobs.first_pod_J[job], self.jobs.first_pod_J[job] + self.jobs.size_J[job]):
-            self.add_pod(job, pod)
-        self.describe(job)
-        if self.quota is not None:
-            self.set_demand(job)
+        """Run all derivations for a job that has been written into the trace."""
+        cdef JobRange jobs = JobRange(job, job + 1, self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job])
+        for derivation in self.derivations:
+            (<Derivation> derivation).fill(jobs)
 
-    cdef int describe(self, Py_ssize_t job) except -1:
-        cdef JobFilter job_filter = self.strategy.order.job_filter
-        self.descriptions.describe(job, job + 1)
-        self.descriptions.number_shapes(job, job + 1)
-        cdef bint is_uneven_gang = self.descriptions.is_unequal_J[job] and self.jobs.gang_J[job]
-        (<uint8_t *> &self.strategy.fit.needs_trial_J[job])[0] = TRIAL_IF_TIGHT if is_uneven_gang else TRIAL_NEVER
-        if job_filter.size_width:
-            self.descriptions.write_sizes(job_filter.size_JX, job, job + 1, self.strategy.suspends)
-            job_filter.size_JX[job, <int> RUN_TIME_NS] = 0 if job_filter.timeline is None else ENDLESS  # ``shorten`` will correct it
+
+# ---- the derivations that need only the trace ------------------------------------------------------------------------------------
+
+cdef struct Source:  # a Pod's amount of a resource is the largest of these three
+    int64_t column      # its request in this column of the trace, unless that is -1
+    int64_t gpu_column  # likewise, but whole GPUs, which are converted to thousandths
+    int64_t least       # 1 for the resource "pods", and otherwise 0
+
+
+cdef struct Target:  # a contiguous array
+    void *items
+    char kind  # as in numpy: "i" for int64, "f" for float64, and "b" for bool
+
+
+cdef Target target_of(array) except *:
+    return Target(memory_of(array, array.nbytes), ord(array.dtype.kind))
+
+
+cdef inline void store(Target target, Py_ssize_t index, int64_t value) noexcept:
+    if target.kind == b"i":
+        (<int64_t *> target.items)[index] = value
+    elif target.kind == b"f":
+        (<double *> target.items)[index] = value
+    else:
+        (<uint8_t *> target.items)[index] = value
+
+
+cdef class Amounts(Derivation):
+    """The base of the derivations that write requests to ``amounts``. ``sources`` has a ``Source``, as a tuple, for each column."""
+
+    cdef const int64_t[:, :] requests_PR
+    cdef list sources
+    cdef object amounts
+    cdef Target target
+
+    def __init__(self, amounts, trace, list sources):
+        self.requests_PR = asarray(trace.requests_PR, INT64)
+        self.sources = sources
+        self.amounts = amounts
+        self.target = target_of(amounts)
+
+    @cython.final
+    cdef inline Source source_at(self, Py_ssize_t column) except *:
+        cdef tuple fields = self.sources[column]
+        return Source(fields[0], fields[1], fields[2])
+
+    @cython.final
+    cdef inline int64_t amount_of(self, Py_ssize_t pod, Source source) noexcept:
+        cdef int64_t amount = source.least if source.column < 0 else self.requests_PR[pod, source.column]
+        return amount if source.gpu_column < 0 else max(amount, self.requests_PR[pod, source.gpu_column] * <int64_t> WHOLE_GPU)
+
+
+@cython.final
+cdef class PodAmounts(Amounts):
+    """What each Pod requests."""
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef Py_ssize_t pod, column, width = len(self.sources)
+        cdef Target target = self.target
+        cdef Source source
+        for column in range(width):
+            source = self.source_at(column)
+            for pod in range(jobs.first_pod, jobs.end_pod):
+                store(target, pod * width + column, self.amount_of(pod, source))
         return 0
 
-    cdef void copy_sample(self, Py_ssize_t job, Py_ssize_t sample) noexcept:
-        cdef uint8_t *preempts_J
-        (<int64_t *> &self.jobs.priority_J[job])[0] = self.jobs.priority_J[sample]
-        self.rank_J[job] = -self.jobs.priority_J[sample]
-        (<int64_t *> &self.resources.mask_J[job])[0] = self.resources.mask_J[sample]
-        if not self.strategy.suspends:
-            preempts_J = <uint8_t *> &(<InOrderStrategy> self.strategy).preempts_J[0]
-            preempts_J[job] = preempts_J[sample]
 
-    cdef void add_pod(self, Py_ssize_t job, Py_ssize_t pod) noexcept:
-        cdef Py_ssize_t resource
-        cdef double *held_H
-        memcpy(&self.resources.request_PR[pod, 0], &self.requests_PR[pod, 0], self.requests_PR.shape[1] * sizeof(int64_t))
-        if self.share_column >= 0:
-            self.resources.gpu_milli_P[pod] = self.requests_PR[pod, self.share_column]
-        if self.holdings is None:
-            return
-        (<int64_t *> &self.holdings.owner_P[pod])[0] = self.holdings.owner_J[job]
-        held_H = <double *> &self.holdings.request_PR[pod, 0]
-        for resource in range(self.holdings.width):
-            held_H[resource] = self.amount_of(pod, &self.share_source_H2[resource, 0])
+@cython.final
+cdef class JobAmounts(Amounts):
+    """What the Pods of each job request together. It is 0 where ``is_counted_OX``, unless None, is false for the job's owner."""
 
-    cdef inline int64_t amount_of(self, Py_ssize_t pod, const int64_t *source) noexcept:
-        return self.resources.request_PR[pod, source[0]] * source[1]
+    cdef const int64_t[:] size_J, owner_J
+    cdef const uint8_t[:, :] is_counted_OX
 
-    cdef void set_demand(self, Py_ssize_t job) noexcept:
-        cdef int64_t *demand_K = <int64_t *> &self.quota.demand_JK[job, 0]
-        cdef Py_ssize_t pod, limit, first_pod = self.jobs.first_pod_J[job]
-        for limit in range(self.quota.width):
-            demand_K[limit] = 0
-            if self.is_limited_OK[self.quota.owner_J[job], limit]:
-                for pod in range(first_pod, first_pod + self.jobs.size_J[job]):
-                    demand_K[limit] += self.amount_of(pod, &self.quota_source_K2[limit, 0])
+    def __init__(self, amounts, trace, list sources, is_counted_OX):
+        Amounts.__init__(self, amounts, trace, sources)
+        self.size_J = asarray(trace.size_J, INT64)
+        self.is_counted_OX = None
+        if is_counted_OX is not None:
+            self.is_counted_OX = is_counted_OX.view(np.uint8)
+            self.owner_J = asarray(trace.owner_J, INT64)
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef Py_ssize_t job, pod, end_pod, column, width = len(self.sources)
+        cdef int64_t total
+        cdef Source source
+        for column in range(width):
+            source = self.source_at(column)
+            end_pod = jobs.first_pod
+            for job in range(jobs.first_job, jobs.end_job):
+                total = 0
+                if self.is_counted_OX is None or self.is_counted_OX[self.owner_J[job], column]:
+                    for pod in range(end_pod, min(end_pod + self.size_J[job], jobs.end_pod)):  # spare room may have stale sizes
+                        total += self.amount_of(pod, source)
+                end_pod += self.size_J[job]
+                store(self.target, job * width + column, total)
+        return 0
+
+
+@cython.final
+cdef class ByTemplate(Derivation):
+    """Gives each job ``value_of(template)``, an integer or a bool. The trace may get further templates during the run."""
+
+    cdef const int64_t[:] template_J
+    cdef object value_of, value_J
+    cdef Target target
+    cdef list value_T
+
+    def __init__(self, value_J, trace, value_of):
+        self.template_J = asarray(trace.template_J, INT64)
+        self.value_of = value_of
+        self.value_J = value_J
+        self.target = target_of(value_J)
+        self.value_T = []
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef Py_ssize_t job, template = -1
+        cdef int64_t value = 0
+        cdef Target target = self.target
+        for job in range(jobs.first_job, jobs.end_job):
+            if self.template_J[job] != template:
+                template = self.template_J[job]
+                while len(self.value_T) <= template:
+                    self.value_T.append(self.value_of(len(self.value_T)))
+                value = self.value_T[template]
+            store(target, job, value)
+        return 0
+
+
+@cython.final
+cdef class PodOwners(Derivation):
+    """Gives each Pod the owner of its job."""
+
+    cdef int64_t[::1] owner_P
+    cdef const int64_t[:] owner_J, job_P
+
+    def __init__(self, owner_P, trace):
+        self.owner_P = owner_P
+        self.owner_J = asarray(trace.owner_J, INT64)
+        self.job_P = asarray(trace.job_P, INT64)
+
+    cdef int fill(self, JobRange jobs) except -1:
+        cdef Py_ssize_t pod
+        for pod in range(jobs.first_pod, jobs.end_pod):
+            self.owner_P[pod] = self.owner_J[self.job_P[pod]]
+        return 0
+
+
+@cython.final
+cdef class ByFunction(Derivation):
+    """Has ``compute(jobs)`` as its ``value_J``, where ``jobs`` is a slice. This is slow for single jobs, but can give any type."""
+
+    cdef object compute
+    cdef readonly object value_J
+
+    def __init__(self, compute):
+        self.compute = compute
+
+    cdef int fill(self, JobRange jobs) except -1:
+        if self.value_J is None:
+            self.value_J = self.compute(slice(jobs.first_job, jobs.end_job))
+        else:
+            self.value_J[jobs.first_job : jobs.end_job] = self.compute(slice(jobs.first_job, jobs.end_job))
+        return 0

@@ -45,7 +45,7 @@ cdef class Jobs:
         self.job_P = np.ascontiguousarray(trace.job_P, np.int64)
         self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
         self.done_ns_J = np.array(trace.done_ns_J, np.int64)
-        self.limit_ns_J = np.array(trace.time_limit_ns_J, np.int64)
+        self.limit_ns_J = np.ascontiguousarray(trace.time_limit_ns_J, np.int64)
         self.has_deletion_times = trace.deletion_ns_P is not None
         self.state_P = np.zeros(trace.pod_count, np.uint8)
         self.bound_P = np.zeros(trace.pod_count, np.int32)
@@ -54,7 +54,7 @@ cdef class Jobs:
         self.queued_J = np.zeros(trace.job_count, np.int32)
         self.active_J = np.zeros(trace.job_count, np.int32)
         self.bound_J = np.zeros(trace.job_count, np.int32)
-        self.search_start_J = np.array(trace.first_pod_J, np.int64)
+        self.search_start_J = np.full(trace.job_count, trace.pod_count, np.int64)  # no unit is queued yet
         self.started_ns_J, self.ended_ns_J, self.ended_jobs = np.full((3, trace.job_count), -1, np.int64)
         allocate_bits(&self.queued_jobs, trace.job_count)
         allocate_bits(&self.bound_jobs, trace.job_count)

@@ -18,15 +18,14 @@ from kubesim._core.batch.dispatcher import PRIORITY_LAST, Dispatcher
 from kubesim._core.batch.gate import QuotaGate
 from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, FitTest, Strategy
+from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_NEVER, FitTest, Strategy
 from kubesim._core.batch.suspending import SuspendingStrategy
 from kubesim.cluster.config import ClusterConfig
 from kubesim.scheduler import GpuDevices, Plugin
-from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.batch.allocation import Allocations, Allocator
 from kubesim.studies.replay.batch.capacity import NodeInterference
 from kubesim.studies.replay.batch.demand import QueueDemand
-from kubesim.studies.replay.batch.intake import job_intake
+from kubesim.studies.replay.batch.intake import DerivedArrays
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import SortKeys
 from kubesim.studies.replay.batch.nodes import QueueNodes
@@ -98,14 +97,15 @@ def attach_queue(
 
     # The model of the jobs and the nodes.
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
-    nodes = QueueNodes(player, jobs, interference, is_autoscaled=player.autoscaler is not None, may_merge_nodes=not needs_scheduler)
+    is_autoscaled = player.autoscaler is not None
+    nodes = QueueNodes(player, jobs, columns.derived, interference, is_autoscaled=is_autoscaled, may_merge_nodes=not needs_scheduler)
     nodes.allow_shortcuts()
     if queue.backfill:
         nodes.add_timeline()
     is_delayed = bool(config.watch_latency_ns or player.cycle_ns)
     nodes.follow_arrivals(plans_ahead=bool(queue.backfill or queue.suspend), waits_beside_free_slots=quota is not None or is_delayed)
     trials = _new_trials(player)
-    fit = _fit_test(trials, nodes, needs_scheduler, is_uneven_gang_J=nodes.has_unequal_pods_J & player.trace.gang_J)
+    fit = FitTest(nodes.node_resources, trials, nodes.trial_needs(needs_scheduler))
 
     # The order of the waiting jobs, and the dispatcher that starts them.
     state = QueueState(player, columns, jobs, nodes)
@@ -127,7 +127,7 @@ def attach_queue(
     if isinstance(player, ArrayLoop):
         player.poll(dispatcher)
     if isinstance(player.trace, OpenTrace):
-        dispatcher.add_job = job_intake(parts, strategy, getattr(config, "quotas", None)).add
+        dispatcher.add_job = columns.derived.add
     dispatcher.charges = state._charges
     if callable(queue.rank):
         dispatcher.holdings_read = state._holdings_read
@@ -159,9 +159,9 @@ def attach_allocator(
     """Let an allocator place the jobs of an elastic trace."""
     has_filters = _has_other_filters(player, config)
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
-    nodes = QueueNodes(player, jobs, interference, is_autoscaled=False, may_merge_nodes=False)
+    nodes = QueueNodes(player, jobs, DerivedArrays(player.trace), interference, is_autoscaled=False, may_merge_nodes=False)
     trials = _new_trials(player)
-    fit = _fit_test(trials, nodes, has_filters, is_uneven_gang_J=np.zeros(player.trace.job_count, bool))
+    fit = FitTest(nodes.node_resources, trials, np.full(player.trace.job_count, TRIAL_ALWAYS if has_filters else TRIAL_NEVER, np.uint8))
     state = QueueState(player, columns, jobs, nodes)
     allocations = Allocations(player, state, nodes, fit, allocator, checks_filters=has_filters or interference.has_other_pods)
     if isinstance(trials, PluginTrials):
@@ -177,19 +177,6 @@ def _new_trials(player: Player) -> ArrayTrials | SchedulerTrials:
     if isinstance(player, ArrayLoop):
         return ArrayTrials(player)
     return PluginTrials(player) if player.engine.filters.has_users_plugins else SchedulerTrials(player)
-
-
-def _fit_test(trials: ArrayTrials | SchedulerTrials, nodes: QueueNodes, needs_scheduler: bool, is_uneven_gang_J: Bools) -> FitTest:
-    """Return the test of whether a job fits. It compares amounts, and with ``needs_scheduler`` it also makes a trial.
-
-    Otherwise only a gang of unequal Pods gets a trial, and only if it is *tight*: it would fit if all its Pods were like its smallest, but
-    not if all were like its largest.
-    """
-    trial_J = np.zeros(len(is_uneven_gang_J), np.uint8)  # 0 means never
-    trial_J[is_uneven_gang_J] = TRIAL_IF_TIGHT
-    if needs_scheduler:
-        trial_J[:] = TRIAL_ALWAYS
-    return FitTest(nodes.node_resources, trials, trial_J)
 
 
 def _why_no_sparse_plan(player: Player, queue: BatchQueue, quota: Quota | None, timing: Timing, needs_scheduler: bool) -> str:

@@ -15,6 +15,7 @@ import numpy as np
 from kubesim.api.gpus import SHARE_RESOURCE, WHOLE
 from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Bools, Ints
+from kubesim.studies.replay.batch.intake import DerivedArrays
 from kubesim.studies.replay.direct.fixed_nodes import CapacityReading
 from kubesim.studies.replay.player import Player
 from kubesim.workload.traces.tables.frame import combinations
@@ -38,12 +39,13 @@ class NodeCapacity:
         arrived_masks: The masks of the jobs that have arrived, to which a queue appends; None if all count.
     """
 
-    def __init__(self, player: Player, resource_names: list[str], interference: NodeInterference) -> None:
+    def __init__(self, player: Player, derived: DerivedArrays, resource_names: list[str], interference: NodeInterference) -> None:
         self._player = player
         self._resource_names = resource_names
         self._interference = interference
         self.table = player.engine.node_table()
-        self.mask_J, self._sample_jobs, specs = _assign_masks(player)
+        self._mask_T, self._sample_jobs, specs = _assign_masks(player)
+        self.mask_J: Ints = derived.by_template(self._mask_T.__getitem__)
         self.arrived_masks: list[int] | None = None
         self._open_to_arrived = (0, np.zeros(0, bool))  # how many of those masks are in the array, and which nodes they have
         key = (resource_names, specs)
@@ -198,17 +200,20 @@ def _pod_count(amounts_C: list[int], request_R: list[int]) -> int:
     return min(amount // request for amount, request in zip(amounts_C, request_R) if request)
 
 
-def _assign_masks(player: Player) -> tuple[Ints, list[int], list[str]]:
-    """Give jobs with equal specs the same mask number. Return each job's number, and a sample job and the spec's text for each number."""
+def _assign_masks(player: Player) -> tuple[list[int], list[int], list[str]]:
+    """Give templates with equal specs the same mask. Return each template's mask, and a sample job and the spec's text for each mask."""
     trace = player.trace
     spec_T = [repr(template.spec) for template in trace.templates]
     if len(spec_T) == 1:
-        return np.zeros(trace.job_count, np.int64), [0], spec_T
-    numbers: dict[str, int] = {}
-    mask_T = np.array([numbers.setdefault(spec, len(numbers)) for spec in spec_T], np.int64)
-    # ``combinations`` numbers the distinct rows of its columns. It returns each row's number, and the first row with each number.
-    mask_J, sample_jobs = combinations([mask_T[trace.template_J]], trace.job_count)
-    return mask_J, sample_jobs, [spec_T[template] for template in trace.template_J[sample_jobs]]
+        return [0], [0], spec_T
+    masks: dict[str, int] = {}
+    sample_jobs = []
+    _, first_jobs = combinations([trace.template_J], trace.job_count)  # the first job of each template that has any
+    for job, template in zip(first_jobs, trace.template_J[first_jobs].tolist()):
+        if spec_T[template] not in masks:
+            masks[spec_T[template]] = len(masks)
+            sample_jobs.append(job)
+    return [masks.get(spec, 0) for spec in spec_T], sample_jobs, list(masks)
 
 
 def _assign_partitions(player: Player, sample_jobs: list[int]) -> Ints:

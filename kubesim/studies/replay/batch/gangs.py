@@ -26,11 +26,16 @@ def with_sorted_gangs(trace: Trace) -> Trace:
 
 
 def unordered_gang_warnings(trace: Trace) -> Iterator[str]:
-    """Yield a warning about the gangs that have no such order, which the queue cannot model."""
-    if len(gangs := _unsorted_gangs(trace)):
+    """Yield a warning if ``with_sorted_gangs`` has left some gangs unsorted, which the queue cannot model.
+
+    For example, of a Pod with more cpu and a Pod with more memory, neither is the larger one.
+    """
+    gangs = _unsorted_gangs(trace)
+    if len(gangs):
+        where = f"in {format_count(len(gangs), 'gang')}, first in {trace.job_name(gangs[0])}"
         yield (
-            f"requests_PR: in {format_count(len(gangs), 'gang')}, first in {trace.job_name(gangs[0])}, one Pod requests more of a resource "
-            "than another and less of a second, so the queue misjudges when such a gang fits; give it one Pod that is largest in all"
+            f"requests_PR: {where}, one Pod requests more of a resource than another and less of a second, "
+            "so the queue misjudges when such a gang fits; give it one Pod that is largest in all"
         )
 
 
@@ -38,7 +43,8 @@ def _unsorted_gangs(trace: Trace) -> Ints:
     """Return the gangs in which a Pod requests more of some resource than the Pod before it."""
     if trace.pod_count == trace.job_count:
         return np.zeros(0, np.int64)
-    later_pods = 1 + np.flatnonzero(trace.requests_PR[1:] > trace.requests_PR[:-1]) // len(trace.resources)
+    larger_cells = np.flatnonzero(trace.requests_PR[1:] > trace.requests_PR[:-1])
+    later_pods = larger_cells // len(trace.resources) + 1
     jobs = trace.job_P[later_pods]
     is_inside_gang = trace.gang_J[jobs] & (trace.first_pod_J[jobs] != later_pods)
     return np.asarray(np.unique(jobs[is_inside_gang]))

@@ -1,33 +1,79 @@
-"""Set up the ``JobIntake`` of a batch queue whose jobs are submitted during the run. Array suffixes: O owners, K limited resources."""
+"""``DerivedArrays``: create the arrays that a batch queue derives from the jobs of a trace.
+
+In a run that takes jobs, each array stays up to date: the dispatcher calls ``add`` for a job that arrives, which fills in its entries.
+Array suffixes: J jobs, P Pods, O owners, X the resources that a caller asks for.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import numpy as np
+from numpy.typing import DTypeLike, NDArray
 
-from kubesim._core.batch.intake import JobIntake
-from kubesim._core.batch.strategy import Strategy
+from kubesim._core.batch.intake import ByFunction, ByTemplate, JobAmounts, JobIntake, PodAmounts, PodOwners
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import PODS
-from kubesim.scheduler.state import Ints
-from kubesim.studies.replay.batch.owners import ALL_GPUS
-from kubesim.studies.replay.batch.quotas import UNLIMITED, Quotas, owner_limits
-from kubesim.studies.replay.batch.shares import counted_resources
-from kubesim.studies.replay.batch.strategies import QueueParts
+from kubesim.scheduler.state import Bools, Ints
+from kubesim.studies.replay.amounts import check_resource
+from kubesim.studies.replay.open_trace import OpenTrace
+from kubesim.workload.traces.trace import Trace
+
+ALL_GPUS = "gpu"  # whole GPUs and fractions together, in thousandths
+NO_COLUMN = -1
 
 
-def job_intake(parts: QueueParts, strategy: Strategy, quotas: Quotas | None) -> JobIntake:
-    """Return the intake of the queue that has these parts."""
-    trace = parts.player.trace
-    intake = JobIntake(trace, strategy, parts.nodes, parts.keys.open_rank_J)
-    columns = [*parts.nodes.resource_names, PODS]
-    if parts.shares is not None:
-        intake.use_shares(parts.shares, _sources(counted_resources(columns), columns))
-    if parts.quota is not None and quotas is not None:
-        names, limit_OK = owner_limits(quotas, trace)
-        intake.use_quota(parts.quota, _sources(names, columns), limit_OK != UNLIMITED)
-    return intake
+class DerivedArrays(JobIntake):
+    """Each method returns a new array. Those that take resources raise KeyError for an unknown name."""
+
+    def __init__(self, trace: Trace) -> None:
+        super().__init__(trace, takes_jobs=isinstance(trace, OpenTrace))
+        self._trace = trace
+
+    def pod_requests(self, resources: Sequence[str], dtype: DTypeLike = np.int64) -> NDArray[Any]:
+        """Return what each Pod requests of these resources, as int64 or as float."""
+        request_PX = np.empty((self._trace.pod_count, len(resources)), dtype)
+        self.follow(PodAmounts(request_PX, self._trace, self._sources(resources)))
+        return request_PX
+
+    def job_requests(self, resources: Sequence[str], is_counted_OX: Bools | None = None) -> Ints:
+        """Return what the Pods of each job request together, or 0 where a resource is not counted for the job's owner."""
+        request_JX = np.empty((self._trace.job_count, len(resources)), np.int64)
+        self.follow(JobAmounts(request_JX, self._trace, self._sources(resources), is_counted_OX))
+        return request_JX
+
+    def pod_owners(self) -> Ints:
+        """Return the index of each Pod's owner."""
+        owner_P = np.empty(self._trace.pod_count, np.int64)
+        self.follow(PodOwners(owner_P, self._trace))
+        return owner_P
+
+    def by_template(self, value_of: Callable[[int], int], dtype: DTypeLike = np.int64) -> NDArray[Any]:
+        """Return a value for each job, as int64 or as bool. ``value_of`` is called once with the index of each template."""
+        value_J = np.empty(self._trace.job_count, dtype)
+        self.follow(ByTemplate(value_J, self._trace, value_of))
+        return value_J
+
+    def by_function(self, compute: Callable[[slice], NDArray[Any]]) -> NDArray[Any]:
+        """Return a value for each job. ``compute`` returns a new array with the values of a slice of the jobs."""
+        derivation = ByFunction(compute)
+        self.follow(derivation)
+        return derivation.value_J
+
+    def _sources(self, resources: Sequence[str]) -> list[tuple[int, int, int]]:
+        """Return the ``Source`` (_core/batch/intake.pyx) of each resource. One that the trace lacks is 0."""
+        columns = {name: column for column, name in enumerate(self._trace.resources)}
+        sources = []
+        for name in resources:
+            if name == ALL_GPUS:  # ``SHARE_RESOURCE`` counts whole GPUs too, so the sum of the two would count them twice
+                sources.append((columns.get(SHARE_RESOURCE, NO_COLUMN), columns.get(GPU, NO_COLUMN), 0))
+            elif name in columns:
+                sources.append((columns[name], NO_COLUMN, 0))
+            else:
+                check_resource(name, self._trace)
+                sources.append((NO_COLUMN, NO_COLUMN, int(name == PODS)))
+        return sources
 
 
-def _sources(names: list[str], columns: list[str]) -> Ints:
-    """Return a column and a factor for each resource. GPUs count in thousandths, and those that no job requests as 0."""
-    gpus = (SHARE_RESOURCE, 1) if SHARE_RESOURCE in columns else (GPU, WHOLE)
-    sources = [gpus if name in (ALL_GPUS, GPU) else (name, 1) for name in names]
-    return np.array([(columns.index(name), factor) if name in columns else (0, 0) for name, factor in sources], np.int64)
+def unit_of(resource: str) -> int:
+    """Return how much of a resource in these arrays counts as 1 for a user."""
+    return WHOLE if resource == ALL_GPUS else 1

@@ -5,17 +5,16 @@ A job is a row of the trace, with one or more Pods. The suffix of an array's nam
 """
 
 from collections.abc import Callable, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
-from kubesim.api.resources import PODS
+from kubesim.api.gpus import WHOLE
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
-from kubesim.studies.replay.amounts import check_resource
+from kubesim.studies.replay.batch.intake import ALL_GPUS, DerivedArrays
 from kubesim.workload.traces.trace import NEVER, Trace
 
 
@@ -45,19 +44,37 @@ class Job(NamedTuple):
     labels: Mapping[str, str]
 
 
+class _LazyColumns(dict[str, NDArray[Any]]):
+    """Arrays by name. The first read of one calls ``create(name)``."""
+
+    def __init__(self, create: Callable[[str], NDArray[Any]]) -> None:
+        self._create = create
+
+    def __missing__(self, name: str) -> NDArray[Any]:
+        self[name] = self._create(name)
+        return self[name]
+
+
 class JobColumns:
     """The attributes of all jobs of a trace, as arrays.
 
     Attributes:
+        derived: Creates further arrays.
+        seconds_J: The "arrival", "duration", "time_limit" and "estimate" of each job. A missing time is infinite.
+        strings_J: The "name" and the "owner" of each job.
+        requests_J: Each job's total request, by resource. An unknown name raises KeyError, unless it is an extended resource.
         read: The headers of the extra columns that were read through ``extra_column_J``. Only the unread ones are reported as ignored.
     """
 
     def __init__(self, trace: Trace) -> None:
         self.trace = trace = trace.nominal  # the trace as the user gave it, without the Pods that an allocator may add
+        self.derived = derived = DerivedArrays(trace)
         self.read: set[str] = set()
-        self.priority_J = np.array([each.spec.get("priority") or 0 for each in trace.templates], np.int64)[trace.template_J]
+        self.priority_J: Ints = derived.by_template(lambda template: priority_of(trace, template))
+        self.seconds_J = _LazyColumns(lambda name: derived.by_function(partial(_seconds, trace, name)))
+        self.strings_J = _LazyColumns(lambda name: derived.by_function(partial(_strings, trace, name)))
+        self.requests_J = _LazyColumns(partial(_requests, derived))
         self._extra_columns: dict[str, NDArray[Any]] = {}
-        self._requests: dict[str, NDArray[Any]] = {}
 
     @cached_property
     def owner_J(self) -> Ints:
@@ -67,44 +84,7 @@ class JobColumns:
     @cached_property
     def total_JR(self) -> Ints:
         """The sum of the requests of each job's Pods."""
-        trace = self.trace
-        # ``reduceat`` sums the consecutive rows of each job's Pods.
-        total_JR: Ints = trace.requests_PR if trace.pod_count == trace.job_count else np.add.reduceat(trace.requests_PR, trace.first_pod_J)
-        return total_JR
-
-    @cached_property
-    def gpu_milli_J(self) -> Ints:
-        """Each job's GPU request in thousandths of a GPU, which covers both whole GPUs and fractions."""
-        # ``SHARE_RESOURCE`` counts whole GPUs too, so the sum of the two would count them twice.
-        gpu_milli_J: Ints = np.maximum(self.request_J(GPU) * WHOLE, self.request_J(SHARE_RESOURCE))
-        return gpu_milli_J
-
-    def request_J(self, resource: str) -> NDArray[Any]:
-        """Return each job's total request of a resource. Raises KeyError for an unknown name, unless it is an extended resource."""
-        if resource not in self._requests:
-            self._requests[resource] = self._sum_requests(resource)
-        return self._requests[resource]
-
-    def _sum_requests(self, resource: str) -> NDArray[Any]:
-        if resource in self.trace.resources:
-            return self.total_JR[:, self.trace.resources.index(resource)]
-        if resource in ("gpu", PODS):
-            return np.asarray(self.gpu_milli_J / WHOLE if resource == "gpu" else self.trace.size_J)
-        check_resource(resource, self.trace)
-        return np.zeros(self.trace.job_count, np.int64)
-
-    @cached_property
-    def seconds_J(self) -> dict[str, Floats]:
-        """The arrival, duration, time limit and estimate of each job, in seconds. A missing time is infinite."""
-        trace = self.trace
-        times = {"arrival": trace.arrival_ns_J, "duration": trace.duration_ns_J, "time_limit": trace.time_limit_ns_J}
-        times["estimate"] = np.where(trace.time_limit_ns_J == NEVER, trace.duration_ns_J, trace.time_limit_ns_J)
-        return {name: np.where(each == NEVER, np.inf, each / SECOND) for name, each in times.items()}
-
-    @cached_property
-    def strings_J(self) -> dict[str, NDArray[np.object_]]:
-        """The name and the owner of each job."""
-        return {"name": np.array(self.trace.job_names(), object), "owner": np.array(self.trace.owners, object)[self.trace.owner_J]}
+        return self.derived.job_requests(self.trace.resources)
 
     def extra_column_J(self, header: str) -> NDArray[Any]:
         """Return an extra column of the trace's file, one that does not describe the Pods. Raises KeyError if it does not exist."""
@@ -129,6 +109,31 @@ class JobColumns:
             requests=dict(zip(trace.resources, self.total_JR[job].tolist())),
             labels=dict(trace.templates[trace.template_J.item(job)].labels),
         )
+
+
+def priority_of(trace: Trace, template: int) -> int:
+    """Return the priority of the template with this index."""
+    return trace.templates[template].spec.get("priority") or 0
+
+
+def _seconds(trace: Trace, name: str, jobs: slice) -> Floats:
+    limit_ns_J = trace.time_limit_ns_J[jobs]
+    if name == "estimate":
+        time_ns_J = np.where(limit_ns_J == NEVER, trace.duration_ns_J[jobs], limit_ns_J)
+    else:
+        time_ns_J = {"arrival": trace.arrival_ns_J[jobs], "duration": trace.duration_ns_J[jobs], "time_limit": limit_ns_J}[name]
+    return np.where(time_ns_J == NEVER, np.inf, time_ns_J / SECOND)
+
+
+def _strings(trace: Trace, name: str, jobs: slice) -> NDArray[np.object_]:
+    if name == "owner":
+        return np.array([trace.owners[owner] for owner in trace.owner_J[jobs].tolist()], object)
+    return np.array([trace.job_name(job) for job in range(jobs.start, jobs.stop)], object)
+
+
+def _requests(derived: DerivedArrays, resource: str) -> NDArray[Any]:
+    total_J = derived.job_requests([resource]).ravel()
+    return derived.by_function(lambda jobs: total_J[jobs] / WHOLE) if resource == ALL_GPUS else total_J
 
 
 Order = Callable[[Job], Any]  # returns the sort key of one job

@@ -21,9 +21,10 @@ from kubesim.errors import PluginError
 from kubesim.interruptions import raise_if_interruption
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
-from kubesim.studies.replay.batch.jobs import JobColumns, Order
+from kubesim.studies.replay.batch.jobs import JobColumns, Order, priority_of
 from kubesim.studies.replay.batch.options import BatchQueue
 from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
+from kubesim.studies.replay.open_trace import OpenTrace
 
 MEASURES = {"srtf": REMAINING, "las": ELAPSED}  # what each built-in key sorts by
 
@@ -32,7 +33,7 @@ class SortKeys:
     """The sort keys of the queued jobs.
 
     Attributes:
-        rank_J: Each job's position in the order if the order never changes, else None.
+        rank_J: Each job's position in the order if the order never changes, else None. A run that takes jobs has ``open_rank_J``.
     """
 
     def __init__(self, queue: BatchQueue, columns: JobColumns, state: QueueState) -> None:
@@ -42,6 +43,8 @@ class SortKeys:
         self.rank_J: Ints | None = None
         if queue.order is not None:
             self.rank_J = _positions_by_order(queue.order, columns)
+        elif queue.rank in (None, "fifo", "sjf") and isinstance(columns.trace, OpenTrace):
+            self.rank_J = self.open_rank_J
         elif queue.rank in (None, "fifo"):
             self.rank_J = fifo_positions(columns)
         elif queue.rank == "sjf":
@@ -49,8 +52,9 @@ class SortKeys:
 
     @cached_property
     def open_rank_J(self) -> Ints:
-        """In a run that takes jobs, ranks by priority alone, which ``JobIntake`` fills in. Equal ones go by arrival."""
-        return np.zeros(self._columns.trace.job_count, np.int64)
+        """The ranks of a run that takes jobs, which go by priority alone. The parts that read them break ties by arrival."""
+        trace = self._columns.trace
+        return self._columns.derived.by_template(lambda template: -priority_of(trace, template))
 
     def source(self) -> Ints | int | Ranking:
         """Return where a ``RankedOrder`` gets the keys from."""

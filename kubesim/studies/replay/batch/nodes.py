@@ -10,18 +10,22 @@ from collections.abc import Callable
 from functools import cached_property
 
 import numpy as np
+from numpy.typing import NDArray
 
 from kubesim._core.array_loop.loop import ArrayLoop
-from kubesim._core.batch.descriptions import JobDescriptions
+from kubesim._core.batch.descriptions import JobDescriptions, Shapes, Sizes, TrialNeeds
 from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.node_model import NodeModel
 from kubesim._core.batch.node_resources import NodeResources
 from kubesim._core.batch.partitions import Partitions
+from kubesim._core.batch.summaries import REQUESTS
 from kubesim._core.batch.suspending import POOLED_REASON
 from kubesim._core.batch.timeline import Timeline
-from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
+from kubesim.api.gpus import GPU, SHARE_RESOURCE
+from kubesim.api.resources import PODS
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.capacity import NodeCapacity, NodeInterference
+from kubesim.studies.replay.batch.intake import ALL_GPUS, DerivedArrays
 from kubesim.studies.replay.open_trace import OpenTrace
 from kubesim.studies.replay.player import Player
 
@@ -38,6 +42,7 @@ class QueueNodes:
     Args:
         player: The replay, which has the trace and the scheduling engine.
         jobs: The states of the trace's jobs.
+        derived: Creates the arrays that follow from the player's trace.
         interference: What else affects the nodes.
         is_autoscaled: Whether an autoscaler adds and removes nodes.
         may_merge_nodes: Whether resource amounts, node selectors and taints alone determine where a Pod fits.
@@ -46,38 +51,46 @@ class QueueNodes:
         capacity: What each node offers to the trace's Pods.
         node_resources: What is free of that.
         request_PR: What each Pod requests of a node.
-        descriptions: What follows from each job's Pods. ``smallest_pod_JR``, ``has_unequal_pods_J`` and ``count_J`` are its arrays.
+        smallest_pod_JR: As in ``JobDescriptions``, like ``has_unequal_pods_J`` and ``count_J``.
         model: Adapts ``node_resources`` to the jobs that have arrived; None if no later job can matter.
         on_change: Callbacks that run when ``refresh`` has changed the model.
     """
 
-    def __init__(self, player: Player, jobs: Jobs, interference: NodeInterference, *, is_autoscaled: bool, may_merge_nodes: bool) -> None:
+    def __init__(
+        self,
+        player: Player,
+        jobs: Jobs,
+        derived: DerivedArrays,
+        interference: NodeInterference,
+        *,
+        is_autoscaled: bool,
+        may_merge_nodes: bool,
+    ) -> None:
         trace = player.trace
         self._player = player
+        self._derived = derived
         self.has_other_pods = interference.has_other_pods
         self.may_change = any(interference) or is_autoscaled
         self.on_change: list[Callable[[], object]] = []
 
-        requests = {name: amount_P for name, amount_P in zip(trace.resources, trace.requests_PR.T) if np.count_nonzero(amount_P)}
-        self.resource_names = list(requests)
-        self.capacity = capacity = NodeCapacity(player, self.resource_names, interference)
-        self.request_PR: Ints = np.ones((trace.pod_count, len(self.resource_names) + 1), np.int64)  # the last column counts Pods
-        for column, amount_P in enumerate(requests.values()):
-            self.request_PR[:, column] = amount_P
+        self.resource_names = names = [name for name, amount_P in zip(trace.resources, trace.requests_PR.T) if np.count_nonzero(amount_P)]
+        self.capacity = capacity = NodeCapacity(player, derived, names, interference)
+        self.request_PR: Ints = derived.pod_requests([*names, PODS])
         # If all Pods of the trace are alike, ``NodeModel`` would pool the nodes for good. A single resource is then faster.
         self._may_pool = may_merge_nodes and not self.may_change
         self._is_merged = self._may_pool and not isinstance(trace, OpenTrace) and capacity.merge_into_slots(self.request_PR)
         if self._is_merged:
             self.request_PR = np.ones((trace.pod_count, 1), np.int64)  # each Pod requests one slot of that node
 
-        gpu_milli_P = self._gpu_milli(self.request_PR)
+        # The GPUs of each Pod in thousandths are read only if Pods request fractions of one.
+        gpu_milli_P = derived.pod_requests([ALL_GPUS]).ravel() if SHARE_RESOURCE in names else np.zeros(1, np.int64)
         self.node_resources = NodeResources(jobs, self.request_PR, gpu_milli_P, capacity.mask_J, Partitions(capacity.partition_M))
-        self.descriptions = JobDescriptions(self.node_resources, has_gpu_shares=SHARE_RESOURCE in requests)
-        self.descriptions.describe(0, trace.job_count)
-        self.smallest_pod_JR = self.descriptions.smallest_pod_JR
-        self.has_unequal_pods_J = self.descriptions.has_unequal_pods_J
-        self.count_J = self.descriptions.count_J
-        if GPU in requests and SHARE_RESOURCE in requests:
+        self._descriptions = JobDescriptions(self.node_resources)
+        derived.follow(self._descriptions)
+        self.smallest_pod_JR = self._descriptions.smallest_pod_JR
+        self.has_unequal_pods_J = self._descriptions.has_unequal_pods_J
+        self.count_J = self._descriptions.count_J
+        if GPU in names and SHARE_RESOURCE in names:
             self.node_resources.repeated_column = self.resource_names.index(GPU)
         self.node_resources.resize(capacity.size_NC, capacity.allowed_MN)
         self.timeline: Timeline | None = None
@@ -85,15 +98,23 @@ class QueueNodes:
 
     @cached_property
     def shape_J(self) -> Ints:
-        """As in ``JobDescriptions``. Many replays never need it."""
-        if not isinstance(self._player.trace, OpenTrace):  # there, ``JobIntake`` numbers the jobs as they arrive
-            self.descriptions.number_shapes(0, len(self.count_J))
-        return self.descriptions.shape_J
+        """A number that is equal for jobs that fit in the same places. Many replays never need it."""
+        shape_J = np.empty(len(self.count_J), np.int64)
+        self._derived.follow(Shapes(shape_J, self._descriptions))
+        return shape_J
 
-    @property
-    def share_column(self) -> int:
-        """The column of the thousandths of GPUs, or -1."""
-        return self.resource_names.index(SHARE_RESOURCE) if SHARE_RESOURCE in self.resource_names else -1
+    def trial_needs(self, needs_scheduler: bool) -> NDArray[np.uint8]:
+        """Return when each job needs a dry run of the scheduler, as ``FitTest`` takes it."""
+        need_J = np.empty(len(self.count_J), np.uint8)
+        self._derived.follow(TrialNeeds(need_J, self._descriptions, needs_scheduler))
+        return need_J
+
+    def job_sizes(self, backfills: bool, suspends: bool) -> Ints:
+        """Return the size of each job. _core/batch/summaries.pxd explains its columns."""
+        size_JX = np.empty((len(self.count_J), REQUESTS + self.request_PR.shape[1]), np.int64)
+        duration_ns_J = np.asarray(self._player.trace.duration_ns_J, np.int64) if backfills else None
+        self._derived.follow(Sizes(size_JX, self._descriptions, duration_ns_J, SHARE_RESOURCE in self.resource_names, suspends))
+        return size_JX
 
     def allow_shortcuts(self) -> None:
         """Let the parts of the queue that are built from now on use their indexes of the nodes."""
@@ -155,11 +176,3 @@ class QueueNodes:
             self._player.confine_gpus(gpus)
         else:
             self.capacity.table.reserved_gpus = gpus
-
-    def _gpu_milli(self, request_PR: Ints) -> Ints:
-        """Return each Pod's GPU request in thousandths, or a single 0 unless Pods request fractions of a GPU."""
-        if SHARE_RESOURCE not in self.resource_names:
-            return np.zeros(1, np.int64)
-        milli_P = request_PR[:, self.resource_names.index(SHARE_RESOURCE)]
-        whole_P = request_PR[:, self.resource_names.index(GPU)] if GPU in self.resource_names else 0
-        return np.ascontiguousarray(np.maximum(milli_P, whole_P * WHOLE))

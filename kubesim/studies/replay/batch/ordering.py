@@ -18,15 +18,14 @@ from kubesim._core.batch.order import Order, RankedOrder
 from kubesim._core.batch.quota import Quota
 from kubesim._core.batch.share_order import ShareOrder
 from kubesim._core.batch.shares import FairShares
-from kubesim._core.batch.summaries import REQUESTS, RUN_TIME_NS
-from kubesim._core.replay.progress import ENDLESS_NS
+from kubesim._core.batch.summaries import RUN_TIME_NS
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import MEASURES, SortKeys, fifo_positions
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import CONSERVATIVE, BatchQueue
 from kubesim.studies.replay.player import Player
-from kubesim.workload.traces.trace import NEVER, Trace
+from kubesim.workload.traces.trace import Trace
 
 CODE_BITS = 63  # of a non-negative int64
 QUANTILE_BITS_MAX = 9
@@ -117,7 +116,7 @@ def _job_filter(trace: Trace, queue: BatchQueue, nodes: QueueNodes, limits: Quot
     if not _skips_by_size(queue):
         size_JX = _no_sizes(trace)
         return JobFilter(size_JX, limits.quota, nodes.node_resources), size_JX
-    size_JX = _job_sizes(trace, queue, nodes)
+    size_JX = nodes.job_sizes(bool(queue.backfill), queue.suspend)
     return JobFilter(size_JX, None if queue.suspend else limits.quota, nodes.node_resources, nodes.timeline, limits.guard), size_JX
 
 
@@ -137,16 +136,6 @@ def _bit_length(values: Ints) -> int:
 
 def _no_sizes(trace: Trace) -> Ints:
     return np.zeros((trace.job_count, 0), np.int64)
-
-
-def _job_sizes(trace: Trace, queue: BatchQueue, nodes: QueueNodes) -> Ints:
-    """Return the size of each job. _core/batch/summaries.pxd explains its columns."""
-    size_JX = np.zeros((trace.job_count, REQUESTS + nodes.request_PR.shape[1]), np.int64)
-    nodes.descriptions.write_sizes(size_JX, 0, trace.job_count, queue.suspend)
-    if queue.backfill:
-        longest_ns_J = np.maximum(trace.duration_ns_J, trace.time_limit_ns_J)  # only a first guess, which ``JobFilter.shorten`` corrects
-        size_JX[:, RUN_TIME_NS] = np.where(longest_ns_J == NEVER, ENDLESS_NS, longest_ns_J)
-    return size_JX
 
 
 def _z_order(size_JX: Ints, bits_max: int) -> tuple[Ints, int]:

@@ -7,7 +7,7 @@ The suffix of an array's name gives its dimensions: J jobs, P Pods, O owners, R 
 """
 
 from collections.abc import Callable
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from typing import NamedTuple, Protocol
 
 import numpy as np
@@ -17,17 +17,14 @@ from kubesim._core.batch.jobs import ENDED, RUN_TIME, Jobs
 from kubesim._core.batch.node_resources import NodeResources
 from kubesim._core.batch.shares import FairShares
 from kubesim._core.batch.usage import ChargeLog, DecayedUsage, OwnerUsage
-from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import PODS
 from kubesim.kernel.durations import Duration, duration_ns
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
 from kubesim.studies.replay.amounts import check_resource
+from kubesim.studies.replay.batch.intake import ALL_GPUS, unit_of
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.player import Player
-from kubesim.workload.traces.trace import Trace
-
-ALL_GPUS = "gpu"  # whole GPUs and fractions together
 
 
 class ResourceSums(Protocol):
@@ -81,11 +78,9 @@ class OwnerSums(_SumsOfReplay):
         """Return a new counter of the usage. Raises ValueError for an invalid half-life."""
         if half_life is not None:
             return _Computed(self._decayed_usage(resource, half_life).of_owners, self._columns.owner_J)
-        amount_P = np.ascontiguousarray(_requests(self._trace, resource), np.int64)
-        owner_count = len(self._trace.owners)
-        owner_J = self._columns.owner_J
-        owner_P = owner_J[self._trace.job_P]
-        usage = OwnerUsage(self._node_resources, owner_J, owner_P, amount_P, owner_count, unit_of(resource))
+        amount_P = self._columns.derived.pod_requests([resource]).ravel()
+        owner_P = self._columns.derived.pod_owners()
+        usage = OwnerUsage(self._node_resources, self._columns.owner_J, owner_P, amount_P, len(self._trace.owners), unit_of(resource))
         self._player.on_bind.append(usage.on_bind)
         return usage
 
@@ -115,6 +110,7 @@ class ElasticOwnerSums(_SumsOfReplay):
         self._ended_usages: dict[str, tuple[int, Floats]] = {}  # the number of ended jobs that are summed, and each owner's sum
         self._unfinished_jobs: Ints = np.zeros(0, np.int64)  # as of the last read
         self._arrived_count = 0  # as of the last read
+        self._nominal_requests_P = cache(lambda resource: columns.derived.pod_requests([resource]).ravel())
 
     def holdings(self, resource: str) -> ResourceSums:
         """Return a reader of the holdings."""
@@ -128,8 +124,13 @@ class ElasticOwnerSums(_SumsOfReplay):
 
     def _holdings_O(self, resource: str) -> Floats:
         pods = np.array(self._node_resources.placed_pods(), np.int64)
-        requests = _requests(self._trace, resource, pods)
+        requests = self._nominal_requests_P(resource)[self._nominal_pods(pods)]
         return self._sum_by_owner(self._trace.job_P[pods], requests) / unit_of(resource)
+
+    def _nominal_pods(self, pods: Ints) -> Ints:
+        """Return for each Pod one of the user's trace with the same requests. A spare Pod is like the first of the job that has it."""
+        nominal = self._columns.trace
+        return np.where(pods < nominal.pod_count, pods, nominal.first_pod_J[self._trace.job_P[pods]])
 
     def _usage_O(self, resource: str) -> Floats:
         """Return what each owner has used. The usage of a job that has ended is final, and is added only once."""
@@ -150,7 +151,7 @@ class ElasticOwnerSums(_SumsOfReplay):
         return self._unfinished_jobs
 
     def _job_usages(self, resource: str, jobs_Q: Ints) -> Floats:
-        return np.asarray(self._columns.request_J(resource)[jobs_Q] * self._jobs.seconds(jobs_Q, RUN_TIME))
+        return np.asarray(self._columns.requests_J[resource][jobs_Q] * self._jobs.seconds(jobs_Q, RUN_TIME))
 
     def _sum_by_owner(self, jobs_Q: Ints, amount_Q: Ints | Floats) -> Floats:
         return np.bincount(self._columns.owner_J[jobs_Q], amount_Q, len(self._trace.owners)).astype(float)
@@ -158,23 +159,5 @@ class ElasticOwnerSums(_SumsOfReplay):
 
 def empty_holdings(columns: JobColumns, resources: list[str]) -> Holdings:
     """Return the compiled sums of some resources, before any Pod is added."""
-    trace = columns.trace
-    request_PR = np.empty((trace.pod_count, len(resources)))
-    for column, name in enumerate(resources):
-        request_PR[:, column] = _requests(trace, name)
-    return Holdings(columns.owner_J, columns.owner_J[trace.job_P], request_PR, len(trace.owners))
-
-
-def unit_of(resource: str) -> int:
-    """Return how much of a resource in the sums counts as 1 for a user."""
-    return WHOLE if resource == ALL_GPUS else 1
-
-
-def _requests(trace: Trace, resource: str, pods: Ints | slice = slice(None)) -> Ints:
-    """Return the requests of some Pods, which for "gpu" are in thousandths. Raises KeyError for an unknown name."""
-    if resource == ALL_GPUS:
-        return np.maximum(_requests(trace, GPU, pods) * WHOLE, _requests(trace, SHARE_RESOURCE, pods))
-    if resource in trace.resources:
-        return trace.requests_PR[pods, trace.resources.index(resource)]
-    check_resource(resource, trace)
-    return np.full(len(trace.job_P[pods]), resource == PODS, np.int64)  # 1 of "pods", and 0 of a resource that the trace lacks
+    request_PR = columns.derived.pod_requests(resources, float)
+    return Holdings(columns.owner_J, columns.derived.pod_owners(), request_PR, len(columns.trace.owners))

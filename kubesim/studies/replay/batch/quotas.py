@@ -21,6 +21,7 @@ from kubesim.api.reading.checker import check, mapping_of
 from kubesim.api.resources import CPU, PODS
 from kubesim.report.units import format_count
 from kubesim.scheduler.state import Ints, is_resource_name
+from kubesim.studies.replay.batch.intake import ALL_GPUS
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.workload.traces.tables.cells import text_of_cell
 from kubesim.workload.traces.trace import Trace
@@ -71,7 +72,7 @@ def _thousandths(value: Any) -> int:
 def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tuple[Quota, list[str]]:
     """Return the ``Quota`` for the jobs of a trace, and warnings about unused quotas and jobs that can never fit."""
     trace = columns.trace
-    names, limit_OK = owner_limits(quotas, trace)
+    names, limit_OK = _owner_limits(quotas, trace)
     absent_owners = [owner for owner in quotas if owner != WILDCARD_OWNER and owner not in trace.owners]
     warnings = _mismatch_warnings(quotas, _known_resources(trace), absent_owners, trace)
 
@@ -80,9 +81,8 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
 
     # ``Quota`` does not know ``UNLIMITED``. Where an owner has no limit, it gets a quota of 0, and the owner's jobs demand 0 of that.
     owner_quota_OK = np.maximum(limit_OK, 0)
-    owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
-    demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
-    demand_JK[limit_OK[owner_J] == UNLIMITED] = 0
+    owner_J = columns.owner_J
+    demand_JK = columns.derived.job_requests([ALL_GPUS if name == GPU else name for name in names], limit_OK != UNLIMITED)
 
     is_too_large_J = (demand_JK > (cohort_quota_K if borrowing else owner_quota_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
@@ -91,7 +91,7 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     return Quota(owner_J, demand_JK, owner_quota_OK, cohort_quota_K, borrowing), warnings
 
 
-def owner_limits(quotas: Quotas, trace: Trace) -> tuple[list[str], Ints]:
+def _owner_limits(quotas: Quotas, trace: Trace) -> tuple[list[str], Ints]:
     """Return the limited resources, and each owner's limits."""
     limited_resources = set().union(*quotas.values())
     names = [name for name in _known_resources(trace) if name in limited_resources] or [PODS]  # the arrays need at least one column

@@ -13,10 +13,11 @@ from kubesim.api.gpus import GPU, SHARE_RESOURCE
 from kubesim.api.resources import PODS
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats
+from kubesim.studies.replay.batch.intake import ALL_GPUS, unit_of
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import DRF, BatchQueue
-from kubesim.studies.replay.batch.owners import ALL_GPUS, empty_holdings, unit_of
+from kubesim.studies.replay.batch.owners import empty_holdings
 from kubesim.studies.replay.batch.quotas import WILDCARD_OWNER
 from kubesim.studies.replay.batch.state import QueueState
 from kubesim.workload.traces.trace import Trace
@@ -24,7 +25,7 @@ from kubesim.workload.traces.trace import Trace
 
 def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes: QueueNodes) -> FairShares:
     """Return the shares of a validated queue, which follow the changes of the nodes."""
-    resources = counted_resources(nodes.resource_names)
+    resources = _counted_resources(nodes.resource_names)
 
     def read_totals() -> Floats:
         return np.array([state.allocatable(name).sum() * unit_of(name) for name in resources], float)
@@ -40,9 +41,11 @@ def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes
 def share_warnings(queue: BatchQueue, trace: Trace) -> Iterator[str]:
     """Yield warnings about weights without effect, and about a trace whose jobs the shares cannot tell apart."""
     job_count_O = np.bincount(trace.owner_J)
-    owners = {trace.owners[owner] for owner in np.flatnonzero(job_count_O).tolist()}
-    if absent := [owner for owner in queue.weights or () if owner != WILDCARD_OWNER and owner not in owners]:
-        yield f"weights: the trace has no jobs of {', '.join(absent)}"
+    owners = {trace.owners[owner] for owner in np.flatnonzero(job_count_O).tolist()}  # those that have jobs
+    weighted_owners = [owner for owner in queue.weights or () if owner != WILDCARD_OWNER]
+    absent_owners = [owner for owner in weighted_owners if owner not in owners]
+    if absent_owners:
+        yield f"weights: the trace has no jobs of {', '.join(absent_owners)}"
     if not any(owners):
         yield f'no job has an owner, so the rank "{queue.rank}" goes by priority and arrival; name the column of the users or teams "owner"'
     elif not np.count_nonzero(trace.requests_PR):
@@ -52,10 +55,11 @@ def share_warnings(queue: BatchQueue, trace: Trace) -> Iterator[str]:
 def _centred(weight_O: Floats) -> Floats:
     """Scale weights to lie around 1, so that the shares stay within the range of float32. A power of two changes no rounding."""
     _, exponent_O = np.frexp(weight_O)
-    return np.asarray(np.ldexp(weight_O, 1 - (exponent_O.min() + exponent_O.max()) // 2))
+    middle_exponent = (exponent_O.min() + exponent_O.max()) // 2
+    return np.asarray(np.ldexp(weight_O, 1 - middle_exponent))
 
 
-def counted_resources(requested: list[str]) -> list[str]:
+def _counted_resources(requested: list[str]) -> list[str]:
     """Return the resources that a share is taken over. Whole and shared GPUs are one resource."""
     names = (ALL_GPUS if name in (GPU, SHARE_RESOURCE) else name for name in requested if name != PODS)
     return list(dict.fromkeys(names))

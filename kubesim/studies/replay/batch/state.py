@@ -148,7 +148,7 @@ class QueuedJobs:
 
     def request(self, resource: str) -> NDArray[Any]:
         """Return each job's total request: millicores of "cpu", bytes of "memory", whole and fractional GPUs for "gpu", or a count."""
-        return self._columns.request_J(resource)[self.index]
+        return self._columns.requests_J[resource][self.index]
 
     def usage(self, resource: str) -> Floats:
         """Return each job's request times the seconds that it has run in this replay, including costs and lost work."""

@@ -1,6 +1,6 @@
 """Build the ``Strategy`` of a batch queue, which picks the jobs that start, together with the ``Order`` that it goes through.
 
-The suffix of an array's name gives its dimensions: J jobs, T Pod templates.
+The suffix of an array's name gives its dimensions: J jobs.
 """
 
 from functools import cache
@@ -22,7 +22,7 @@ from kubesim._core.batch.sparse_plan import SparsePlan
 from kubesim._core.batch.strategy import FitTest, Strategy
 from kubesim._core.batch.suspending import SuspendingStrategy
 from kubesim.scheduler.state import Bools, Ints
-from kubesim.studies.replay.batch.jobs import JobColumns
+from kubesim.studies.replay.batch.jobs import JobColumns, priority_of
 from kubesim.studies.replay.batch.keys import SortKeys, fifo_positions
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import BatchQueue
@@ -95,6 +95,8 @@ class QueueParts(NamedTuple):
         if not may_have_victims:
             return np.zeros(trace.job_count, bool)
         may_preempt = cache(self.player.engine.may_preempt)
-        specs = (template.spec for template in trace.templates)
-        may_preempt_T = np.array([may_preempt(spec.get("priority") or 0, spec.get("preemptionPolicy")) for spec in specs], bool)
-        return np.asarray(may_preempt_T[trace.template_J])
+
+        def may_template_preempt(template: int) -> bool:
+            return may_preempt(priority_of(trace, template), trace.templates[template].spec.get("preemptionPolicy"))
+
+        return self.columns.derived.by_template(may_template_preempt, bool)
