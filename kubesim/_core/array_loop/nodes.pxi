@@ -238,12 +238,12 @@ cdef class Nodes:
         self.count_pod(pod.row, &pod.shape, 1)
         if pod.devices:
             self.add_to_gpus(pod.row, pod.devices, -pod.shape.device_milli)
-        self.residents.put_back(pod)
+        self.residents.insert(pod)
 
     cdef void note_start(self, Unit *pod, int64_t seconds) noexcept nogil:
         """Record a Pod's start time, which ranks it as a victim."""
         pod.start_seconds = seconds
-        move_ahead_of_unstarted(pod)
+        self.residents.move_ahead_of_unstarted(pod)
         self.mark_changed(pod.row)  # the room is the same, but preemption caches results that depend on start times
 
     # ---- nominations ---------------------------------------------------------------------------------------------------------

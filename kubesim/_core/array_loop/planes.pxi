@@ -63,24 +63,36 @@ cdef class PlaneCache:
             stamp.version = nodes.version
         cdef uint64_t missing = rows & ~stamp.rows
         stamp.rows |= rows
-        while missing:
-            compute_room(nodes, room_CN, plane, take_row(&missing, block))
+        compute_room(nodes, room_CN, plane, block, missing)
         return room_CN
 
 
-cdef inline void compute_room(Nodes nodes, double *room_CN, int plane, Py_ssize_t row) noexcept nogil:
-    """Write one row of a plane. It has the room of plane 0, and what the Pods below its rank would give up."""
+cdef inline void compute_room(Nodes nodes, double *room_CN, int plane, Py_ssize_t block, uint64_t rows) noexcept nogil:
+    """Write some rows of a plane. They have the room of plane 0, and what the Pods below its rank would give up."""
     cdef int64_t rank = (plane + 1) >> 1
-    cdef Py_ssize_t column
-    cdef double gained_C[REASONS_MAX]
+    cdef int64_t evicted_below = rank if is_after_preemption(plane) else 0
+    cdef uint64_t nominated_rows = rows & nodes.nominated_B[block]
+    cdef const double *free_CN = nodes.free_CN
+    cdef const double *gained_C
+    cdef Py_ssize_t column, row
+    cdef Py_ssize_t width = nodes.width
+    cdef Py_ssize_t size = nodes.size
+    while rows:
+        row = take_row(&rows, block)
+        gained_C = nodes.residents.below(row, evicted_below).used_C
+        for column in range(width):
+            room_CN[column * size + row] = free_CN[column * size + row] + gained_C[column]
+        room_CN[width * size + row] = gained_C[width - 1]  # the last column counts Pods
+    while nominated_rows:
+        ignore_lower_nominations(nodes, room_CN, rank, take_row(&nominated_rows, block))
+
+
+cdef inline void ignore_lower_nominations(Nodes nodes, double *room_CN, int64_t rank, Py_ssize_t row) noexcept nogil:
+    """Give a row of a plane the room that plane 0 keeps for nominated Pods below its rank."""
     cdef const Unit *other = nodes.nominated_N[row]
-    memset(gained_C, 0, sizeof(gained_C))
-    if is_after_preemption(plane):
-        nodes.residents.add_use_below(gained_C, row, rank)
-        room_CN[nodes.width * nodes.size + row] = gained_C[nodes.width - 1]  # the last column counts Pods
+    cdef Py_ssize_t column
     while other != NULL:
         if not other.is_tried and rank_of(other) < rank:
-            add_amounts(gained_C, other.shape.request_C, 1)
+            for column in range(nodes.width):
+                room_CN[column * nodes.size + row] += other.shape.request_C[column]
         other = other.next
-    for column in range(nodes.width):
-        room_CN[column * nodes.size + row] = nodes.free_CN[column * nodes.size + row] + gained_C[column]

@@ -71,7 +71,6 @@ cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, boun
     uint8_t is_working       # whether its containers run
     int64_t start_seconds    # its start time, which ranks it as a victim of preemption
     Shape shape              # of its first Pod
-    Level *level             # its list of residents, if the run has several priorities
 
     # If the scheduler must tell the Pods of a gang apart, by their GPUs or as victims, each also has a record of size 1, a *member*:
     Unit *next_member        # a gang's first member, or the member after this one; otherwise NULL
