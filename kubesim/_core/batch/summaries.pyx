@@ -51,14 +51,14 @@ cdef class Summaries:
         """Summarise the rows of ``free_NC`` that belong to a partition."""
         cdef const Partition *nodes = &self.resources.partitions.items[partition]
         cdef Summary *summary = &self.items[partition]
-        cdef Py_ssize_t position
+        cdef Py_ssize_t position, column
         cdef const int64_t *free_C
         clear(summary, self.resources.resource_count, nodes.row_count)
         cdef int64_t *point = summary.front.points_FR + <Py_ssize_t> POINTS_MAX * summary.front.width  # scratch space behind the front
+        for column in range(self.resources.resource_count if self.has_gangs else 0):
+            summary.total_R[column] = total_of(free_NC + column, nodes, self.resources.width)
         for position in range(nodes.row_count):
             free_C = free_NC + nodes.rows[position] * self.resources.width
-            if self.has_gangs:
-                add_to_total(summary, free_C)
             if not write_point(self, free_C, point, summary.front.width):
                 continue
             summary.usable_rows[summary.usable_count] = nodes.rows[position]
@@ -85,10 +85,15 @@ cdef inline int clear(Summary *summary, Py_ssize_t resource_count, Py_ssize_t ro
     return 0
 
 
-cdef inline void add_to_total(Summary *summary, const int64_t *free_C) noexcept:
-    cdef Py_ssize_t column
-    for column in range(summary.front.width + 1):
-        summary.total_R[column] += min(max(free_C[column], 0), INT64_MAX - summary.total_R[column])  # saturates instead of overflowing
+cdef inline int64_t total_of(const int64_t *column_N, const Partition *nodes, Py_ssize_t width) noexcept:
+    """Return what some nodes have free in one column, or INT64_MAX if that overflows. The column's entries are ``width`` apart."""
+    cdef Py_ssize_t row
+    cdef int64_t total = 0
+    for row in nodes.rows[: nodes.row_count]:
+        if column_N[row * width] > INT64_MAX - total:
+            return INT64_MAX
+        total += max(column_N[row * width], 0)
+    return total
 
 
 cdef inline bint write_point(Summaries self, const int64_t *free_C, int64_t *point, Py_ssize_t width) noexcept:

@@ -374,7 +374,28 @@ cdef int64_t update_pod_count(Timeline timeline, Py_ssize_t row, const UnitReque
             track.pod_count = timeline.resources.count_on_node(min_free_C, request)
     if track.pod_count == request.count:
         return ENDLESS
-    return next_room(timeline, row, request, max(track.pod_count + 1, useful_count), length_ns)
+    cdef int64_t wanted_count = max(track.pod_count + 1, useful_count)
+    if not track.last_ns:
+        return next_unreserved_room(timeline, row, request, wanted_count)
+    return next_room(timeline, row, request, wanted_count, length_ns)
+
+
+cdef inline int64_t next_unreserved_room(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t pod_count) noexcept:
+    """As ``next_room``, for a node without reservations. Its amounts only rise, so each resource can be awaited by itself."""
+    cdef const Track *track = &timeline.tracks[row]
+    cdef Py_ssize_t index, resource, width = timeline.width
+    cdef Py_ssize_t last = track.cursor
+    cdef int64_t missing
+    for resource in range(timeline.resources.resource_count):
+        missing = pod_count * request.amounts[resource] - timeline.running_free_C[resource]
+        index = track.cursor
+        while missing > 0 and request.amounts[resource]:
+            if index == track.count:
+                return ENDLESS
+            missing -= change_amounts(track, index, width)[resource]
+            index += 1
+        last = max(last, index - 1)
+    return change_time(track, last, width) if last < track.count else ENDLESS
 
 
 cdef inline int64_t next_room(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t length_ns) noexcept:
