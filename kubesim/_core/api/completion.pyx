@@ -73,7 +73,9 @@ cdef class Completer:
         """Sort the keys of a map. Complete its values too, unless ``ref`` is None."""
         cdef list keys = sorted(entries)
         result = entries if keys == list(entries) else {key: entries[key] for key in keys}
-        for key in () if ref is None else keys:
+        if ref is None:
+            return result
+        for key in keys:
             completed = self.complete(entries[key], ref)
             if completed is not entries[key]:
                 result = PyDict_Copy(entries) if result is entries else result

@@ -261,7 +261,8 @@ cdef class Index:
     def __call__(self, key, old, new):
         cdef dict bucket
         new_values = () if new is None else self.values_of(new)
-        for value in () if old is None else self.values_of(old):
+        old_values = () if old is None else self.values_of(old)
+        for value in old_values:
             bucket = None if value in new_values else self.buckets.get(value)
             if bucket is not None:
                 bucket.pop(key, None)  # an object may have one value twice

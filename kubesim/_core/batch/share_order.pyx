@@ -1,13 +1,22 @@
 """``ShareOrder``: yield the jobs of a batch queue by priority, by the fair shares of their owners, and by arrival.
 
-The jobs are in the tree of an ``IndexedOrder``, whose *ranks* are by priority and arrival. There each *lane*, which is some similar jobs of
-one owner, has a subtree. Within a lane the ranks are the order, so a new share moves no job in the tree.
+The jobs are in the tree of an ``IndexedOrder``, which numbers them by priority and arrival. That number is a job's *position*. The tree
+calls it a rank, but it has nothing to do with a user's ``rank``. Each *lane*, which is some similar jobs of one owner, has a subtree.
+Within a lane the positions are the order, so a new share moves no job in the tree.
 
-Each lane, and each subtree above the lanes, has a *bound*: a key that none of its visible members precedes. A search skips the subtrees
-whose bound is behind the best job so far, or that the filter rules out. So it visits a few of many owners.
+1. Each lane, and each subtree above the lanes, has a *bound*: a key that none of its visible members precedes. A search skips the subtrees
+   whose bound is behind the best job so far, or that the filter rules out. So it visits a few of many owners.
+2. A bound may be too low. When a key grows, because a job has started or time has passed, nothing is done until a search comes by and
+   tightens the bound. Only a key that falls is carried up to the root at once.
 
-A bound may be too low. When a key grows, because a job has started or time has passed, nothing is done until a search comes by and
-tightens the bound. Only a key that falls is carried up to the root at once.
+For example, four jobs of one priority wait, so that a key is (share, position)::
+
+    owner  jobs   share  bound
+    A      0, 2   0.5    (0.5, 0)
+    B      1, 3   0.25   (0.25, 1)    which is also the bound of the root
+
+A search enters B's lane, finds job 1, and skips A's lane. That job starts, and B's share grows to 0.75, which changes no bound. So the next
+search enters B's lane again, finds job 3, and tightens the bound to (0.75, 3). A's bound precedes that, so it goes on, and returns job 0.
 
 This order yields what a ``RankedOrder`` would with the same keys: they stand still between two rankings, and a job that joins is not
 yielded before the next. Array suffixes: J jobs, O owners, T subtrees, Q members.
@@ -40,7 +49,7 @@ cdef struct Key:  # the higher priority goes first, and then the lower value of 
     int64_t priority
     double used_share  # in a bound, it is inflated (see shares.pyx)
     float held_share
-    int32_t rank
+    int32_t position
 
 
 cdef struct Branch:  # a lane, or a subtree above the lanes
@@ -109,7 +118,7 @@ cdef class ShareOrder(Order):
     cdef int begin(self, int64_t now_ns) except -1:
         self.rewind()
         if self.shares.advance(now_ns):
-            self.loosen_bounds(ROOT)
+            self.forget_bounds(ROOT)
         self.deflation = (1 - ROUNDING_MARGIN) / self.shares.inflation
         self.update_held_shares(detects_reordering=False)
         return self.insert_joined_jobs()
@@ -130,7 +139,7 @@ cdef class ShareOrder(Order):
         self.tree.rewind()
         for job in self.tree.taken[:taken_count]:
             if self.tree.is_member_J[job]:
-                self.lower_bounds(self.root_J[job])
+                self.carry_bound_up(self.root_J[job])
         self.last_job = -1
         return 0
 
@@ -143,9 +152,9 @@ cdef class ShareOrder(Order):
                 self.tree.hide_until_rewind(job)
             self.best = AFTER_ALL
             self.search(ROOT)
-            if self.best.rank == NO_RANK:
+            if self.best.position == NO_RANK:
                 return -1
-            job = self.tree.job_by_rank[self.best.rank]
+            job = self.tree.job_by_rank[self.best.position]
             hides_job = self.is_passed_over(job)
             if not hides_job:
                 return job
@@ -158,26 +167,26 @@ cdef class ShareOrder(Order):
         return job
 
     def members_Q(self):
-        cdef Py_ssize_t position, slot = -1, count = self.queues.members.count
+        cdef Py_ssize_t index, slot = -1, count = self.queues.members.count
         members = np.empty(count, np.int64)
         cdef int64_t *job_Q = <int64_t *> memory_of(members, count * sizeof(int64_t))
         cdef Key *key_Q = <Key *> reallocate(NULL, count * sizeof(Key))
-        for position in range(count):
+        for index in range(count):
             slot = next_member(&self.queues.members, slot + 1)
-            key_Q[position] = self.key_of(self.queues.ranks[slot])
+            key_Q[index] = self.key_of(self.queues.ranks[slot])
         qsort(key_Q, count, sizeof(Key), compare_keys)
-        for position in range(count):
-            job_Q[position] = self.tree.job_by_rank[key_Q[position].rank]
+        for index in range(count):
+            job_Q[index] = self.tree.job_by_rank[key_Q[index].position]
         PyMem_Free(key_Q)
         return members
 
     # ---- searching -----------------------------------------------------------------------------------------------------------
 
-    cdef inline Key key_of(self, int32_t rank) noexcept:
-        cdef Py_ssize_t job = self.tree.job_by_rank[rank]
+    cdef inline Key key_of(self, int32_t position) noexcept:
+        cdef Py_ssize_t job = self.tree.job_by_rank[position]
         cdef Py_ssize_t owner = self.owner_J[job]
         cdef double used_share = self.shares.used_share(owner) if self.shares.counts_usage else 0
-        return Key(self.priority_J[job], used_share, self.shares.accounts[owner].held_share, rank)
+        return Key(self.priority_J[job], used_share, self.shares.accounts[owner].held_share, position)
 
     cdef inline bint is_passed_over(self, Py_ssize_t job) noexcept:
         """Return whether the job that a search has found is not behind the last one taken, whose owner may have a new share by now.
@@ -187,7 +196,7 @@ cdef class ShareOrder(Order):
         if self.last_job < 0:
             return False
         if self.owner_J[job] == self.owner_J[self.last_job]:
-            return self.best.rank <= self.last_key.rank
+            return self.best.position <= self.last_key.position
         return precedes(&self.best, &self.last_key)
 
     cdef bint search(self, Py_ssize_t index) except -1:
@@ -216,17 +225,17 @@ cdef class ShareOrder(Order):
         cdef bint are_all_too_large = self.search(left if is_left_first else right)
         are_all_too_large &= self.search(right if is_left_first else left)
         self.branch_T[index].bound = left_bound[0]
-        widen(&self.branch_T[index].bound, right_bound)
+        merge_bounds(&self.branch_T[index].bound, right_bound)
         return are_all_too_large
 
     cdef bint search_lane(self, Py_ssize_t index) except -1:
         cdef bint is_filtered = not passes_all(self.job_filter)
         cdef bint are_all_too_large = False
-        cdef int32_t rank = self.tree.subtrees[index].rank
+        cdef int32_t position = self.tree.subtrees[index].rank
         cdef Key key
         # The exact key is costly. Until a job is found, it cannot spare a search of the lane.
-        if not is_filtered or self.best.rank != NO_RANK:
-            key = self.key_of(rank)
+        if not is_filtered or self.best.position != NO_RANK:
+            key = self.key_of(position)
             self.branch_T[index].bound = self.lane_bound(index)  # ``key_of`` has brought the owner's usage up to date
             if not precedes(&key, &self.best):
                 return False
@@ -262,11 +271,11 @@ cdef class ShareOrder(Order):
 
     cdef inline Key lane_bound(self, Py_ssize_t lane) noexcept:
         """Return a bound of a lane that has a visible member."""
-        cdef int32_t rank = self.tree.subtrees[lane].rank
+        cdef int32_t position = self.tree.subtrees[lane].rank
         cdef const Account *account = &self.shares.accounts[self.branch_T[lane].owner]
-        return Key(self.priority_J[self.tree.job_by_rank[rank]], account.floor, account.held_share, rank)
+        return Key(self.priority_J[self.tree.job_by_rank[position]], account.floor, account.held_share, position)
 
-    cdef void lower_bounds(self, Py_ssize_t lane) noexcept:
+    cdef void carry_bound_up(self, Py_ssize_t lane) noexcept:
         """Make the bounds of a lane, and of all subtrees above it, hold for its visible members."""
         if self.tree.subtrees[lane].rank == NO_RANK:
             return
@@ -274,16 +283,16 @@ cdef class ShareOrder(Order):
         cdef Py_ssize_t index = lane
         self.branch_T[lane].bound = bound
         while (index := self.tree.subtrees[index].parent) >= 0:
-            widen(&self.branch_T[index].bound, &bound)
+            merge_bounds(&self.branch_T[index].bound, &bound)
 
-    cdef void loosen_bounds(self, Py_ssize_t index) noexcept:
+    cdef void forget_bounds(self, Py_ssize_t index) noexcept:
         """Make the bounds in a branch hold for any shares."""
         if self.tree.subtrees[index].rank == NO_RANK:
             return
         self.branch_T[index].bound = BEFORE_ALL
         if self.branch_T[index].owner < 0:
-            self.loosen_bounds(index + 1)
-            self.loosen_bounds(self.tree.subtrees[index].right)
+            self.forget_bounds(index + 1)
+            self.forget_bounds(self.tree.subtrees[index].right)
 
     # ---- ranking -------------------------------------------------------------------------------------------------------------
 
@@ -296,7 +305,7 @@ cdef class ShareOrder(Order):
                 self.tree.update(job, True)
                 self.queues.add(job)
                 if self.tree.subtrees[self.root_J[job]].rank == self.tree.rank_J[job]:  # it is the first of its lane
-                    self.lower_bounds(self.root_J[job])
+                    self.carry_bound_up(self.root_J[job])
         return 0
 
     cdef bint update_held_shares(self, bint detects_reordering) noexcept:
@@ -312,7 +321,7 @@ cdef class ShareOrder(Order):
                 has_changed = self.passes_other_jobs(owner, min(old_share, new_share), max(old_share, new_share))
             lane = self.first_lane_O[owner] if new_share < old_share else -1
             while lane >= 0:
-                self.lower_bounds(lane)
+                self.carry_bound_up(lane)
                 lane = self.branch_T[lane].next_lane
         return has_changed
 
@@ -323,10 +332,10 @@ cdef class ShareOrder(Order):
         cdef double inflated_min = (min(used_share, FLT_MAX) * (1.0 - FLT_EPSILON) - FLT_MIN) * self.shares.inflation
         cdef double inflated_max = (used_share * (1.0 + FLT_EPSILON) + FLT_MIN) * self.shares.inflation
         cdef const Account *account
-        cdef Py_ssize_t position, other
+        cdef Py_ssize_t index, other
         cdef int tie
-        for position in range(self.queues.waiting_count):
-            other = self.queues.waiting[position]
+        for index in range(self.queues.waiting_count):
+            other = self.queues.waiting[index]
             account = &self.shares.accounts[other]
             # The operator ``|`` leaves a single branch, which is easy to predict.
             if (account.floor > inflated_max) | (account.ceiling < inflated_min) | (account.held_share < low) | (account.held_share > high):
@@ -349,10 +358,10 @@ cdef inline bint precedes(const Key *first, const Key *second) noexcept nogil:
         return first.priority > second.priority
     if first.used_share != second.used_share:
         return first.used_share < second.used_share
-    return first.held_share < second.held_share or (first.held_share == second.held_share and first.rank < second.rank)
+    return first.held_share < second.held_share or (first.held_share == second.held_share and first.position < second.position)
 
 
-cdef inline void widen(Key *bound, const Key *other) noexcept:
+cdef inline void merge_bounds(Key *bound, const Key *other) noexcept:
     """Make a bound hold for the jobs of another one too.
 
     Two shares of usage may round to a tie, now or later. Unless that is ruled out, the last two fields are the lower of both bounds.
@@ -364,9 +373,9 @@ cdef inline void widen(Key *bound, const Key *other) noexcept:
         bound[0] = other[0]
     elif not can_never_tie(bound.used_share, other.used_share):
         bound.used_share = min(bound.used_share, other.used_share)
-        if other.held_share < bound.held_share or (other.held_share == bound.held_share and other.rank < bound.rank):
+        if other.held_share < bound.held_share or (other.held_share == bound.held_share and other.position < bound.position):
             bound.held_share = other.held_share
-            bound.rank = other.rank
+            bound.position = other.position
 
 
 cdef inline bint can_never_tie(double low, double high) noexcept:

@@ -1,5 +1,7 @@
 from typing import Any
 
+def is_users_plugin(plugin: Any) -> bool: ...
+
 class Attempt:
     @property
     def outcomes(self) -> dict[Any, Any]: ...

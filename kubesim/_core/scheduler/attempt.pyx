@@ -8,9 +8,14 @@ cimport cython
 from libc.stdint cimport int64_t
 
 
+cpdef bint is_users_plugin(plugin) except -1:
+    """Return whether a plugin is a user's. Only those get ``checks``, which validate what their methods return."""
+    return bool(plugin.checks)
+
+
 @cython.final
 cdef class Attempt:
-    """A context manager for one attempt of a profile. Outside of it, nothing is kept. A plugin with ``checks`` is a user's.
+    """A context manager for one attempt of a profile. Outside of it, nothing is kept.
 
     Attributes:
         outcomes: The result of each user's PreFilter that has run.
@@ -40,7 +45,7 @@ cdef class Attempt:
 
     def pre_filter(self, plugin, pod):
         """Run a plugin's PreFilter, unless it is a user's and has run already."""
-        if not (self.is_open and plugin.checks):
+        if not (self.is_open and is_users_plugin(plugin)):
             return plugin.pre_filter(pod)
         outcome = self.outcomes.get(plugin)
         if outcome is None:
@@ -49,5 +54,5 @@ cdef class Attempt:
 
     def keep_codes(self, plugin, codes):
         """Keep the results of a filter, if it is a user's."""
-        if self.is_open and plugin.checks:
+        if self.is_open and is_users_plugin(plugin):
             self.codes[plugin] = codes

@@ -159,7 +159,9 @@ cdef class Backlog(Slots):
         wake_nominated(self)
         self.changes.mark(rows)
         self.woken_at = self.opened_at = self.changes.clock
-        for row in rows if self.nominated_by_row else ():
+        if not self.nominated_by_row:
+            return
+        for row in rows:
             for slot in self.nominated_by_row.get(row, ()):
                 if fits_beside_residents(self, slot, row):
                     self.assign(slot, RETRY_CLASS)

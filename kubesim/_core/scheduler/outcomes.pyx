@@ -120,8 +120,9 @@ cdef class Outcomes:
         cdef QueuedPod queued, first = refused[0]
         cdef Failure failure = failures[first]
         self.queue.fail(first, failure.plugins, self.kernel.now_ns, copies)
-        for queued in refused[1:] if first.slot < 0 else ():
-            self.queue.fail(queued, (<Failure> failures[queued]).plugins, self.kernel.now_ns, 0)
+        if first.slot < 0:
+            for queued in refused[1:]:
+                self.queue.fail(queued, (<Failure> failures[queued]).plugins, self.kernel.now_ns, 0)
         for queued, failure in failures.items():
             if queued.place is IN_FLIGHT:
                 self.queue.park(queued)
@@ -147,10 +148,11 @@ cdef class Outcomes:
         cdef Nominator nominator = self.assumptions.nominator
         cdef PodInfo other
         cdef list running = [other for other in victims if not other.is_being_deleted()]
-        for other in nominator.on(node_name) if running else ():
-            if other.facts.priority < info.facts.priority and other.uid != info.uid:
-                nominator.remove(other.uid)
-                self.publisher.clear_nomination(other)
+        if running:
+            for other in nominator.on(node_name):
+                if other.facts.priority < info.facts.priority and other.uid != info.uid:
+                    nominator.remove(other.uid)
+                    self.publisher.clear_nomination(other)
         nominator.add(info, node_name)
         # Find the victims in Permit or PreBind first, because requeueing one may make a plugin reject the others.
         cdef list unbound = [other for other in running if other.is_assumed and self.bindings.is_waiting(other.uid)]

@@ -60,7 +60,9 @@ cdef class Parts:
     cdef int split(self, const uint64_t *rows) except -1:
         """Split each part that lies only partly in a set. Call ``begin`` first."""
         cdef int part
-        for part in range(0 if self.is_per_row else self.count):
+        if self.is_per_row:
+            return 0
+        for part in range(self.count):
             if self.count == PARTS_MAX:
                 return self.split_into_rows()
             if self.kernels.split(rows_of(self, part), rows, rows_of(self, self.count), self.block_count):
@@ -70,7 +72,9 @@ cdef class Parts:
     cdef int split_by_counts(self, DomainCounts sums) except -1:
         """Split the parts until all rows of each have the same count in ``sums``, the matching Pods of each topology domain."""
         cdef Py_ssize_t index
-        for index in range(0 if self.is_per_row else sums.set_count()):
+        if self.is_per_row:
+            return 0
+        for index in range(sums.set_count()):
             self.split(sums.row_set(index))
         return 0
 

@@ -178,9 +178,10 @@ cdef class Queue:
         if not count or (self.flight_count and count - self.kept_event_count <= FLIGHT_EVENTS_MAX + len(self.pods)):
             return 0
         cdef int64_t first_needed = self.dropped_event_count + count
-        for queued in self.pods.values() if self.flight_count else ():
-            if queued.place is IN_FLIGHT:
-                first_needed = min(first_needed, queued.flight_position)
+        if self.flight_count:
+            for queued in self.pods.values():
+                if queued.place is IN_FLIGHT:
+                    first_needed = min(first_needed, queued.flight_position)
         del self.flight_events[: first_needed - self.dropped_event_count]
         self.dropped_event_count, self.kept_event_count = first_needed, len(self.flight_events)
         return 0

@@ -237,7 +237,8 @@ cdef Topology cached_topology(RelationPlanner planner, cache_key, build, tuple a
 cdef int add_affinity(RelationPlanner planner, Relations relations, PodInfo info) except -1:
     """Add the steps of the Pod's own terms, and of the terms of other Pods that select it."""
     cdef list required = [], scored = []
-    for term in info.facts.terms(info.namespace) if info.facts.has_pod_terms else ():
+    own_terms = info.facts.terms(info.namespace) if info.facts.has_pod_terms else ()
+    for term in own_terms:
         planner.index.counts_of_term(term)  # registered now, so that the plan stays valid once this Pod is on a node
         if term[KIND] == REQUIRED_AFFINITY:
             required.append(term)

@@ -156,8 +156,9 @@ cdef class ResourceScores:
         self.query.scores_change = scores_change
         self.query.allocation_weight = allocation_weight
         self.query.balance_weight = balance_weight
-        for utilization, score in enumerate(shape[: SCORE_MAX + 1] if self.is_supported else ()):
-            self.query.shape[utilization] = score
+        if self.is_supported:
+            for utilization, score in enumerate(shape[: SCORE_MAX + 1]):
+                self.query.shape[utilization] = score
 
     @property
     def instruction_set(self):

@@ -160,9 +160,10 @@ class ClusterAutoscaler(Autoscaler):
         unreported = [
             pod for pod in pods if self.environment.records_events and pod.uid not in self.last_event_messages and pod.node is None
         ]
-        for pod, reasons in zip(unreported, planner.reasons(trial, unreported) if unreported else ()):
-            summary = format_reason_counts(Counter(reason for each in reasons.values() for reason in each))
-            self.record_event(pod.uid, pod, "Normal", "NotTriggerScaleUp", f"pod didn't trigger scale-up: {summary}")
+        if unreported:
+            for pod, reasons in zip(unreported, planner.reasons(trial, unreported)):
+                summary = format_reason_counts(Counter(reason for each in reasons.values() for reason in each))
+                self.record_event(pod.uid, pod, "Normal", "NotTriggerScaleUp", f"pod didn't trigger scale-up: {summary}")
         self._wake_after_backoffs()
         return None
 

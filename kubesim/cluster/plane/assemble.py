@@ -258,9 +258,10 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
         from kubesim.cluster.plane.ha import HAControlPlane  # imports Raft, which most clusters do not need
 
         plane = HAControlPlane(config, list(audit))
-        for request in [] if config.snapshot else storage_requests():
-            request.user = "kubectl"
-            plane.send(request)
+        if not config.snapshot:
+            for request in storage_requests():
+                request.user = "kubectl"
+                plane.send(request)
         return plane
     snapshot = config.snapshot  # a dump of a real cluster to start from, if any
     profile: Sequence[str | Plugin] = DEFAULT_PROFILE

@@ -105,9 +105,10 @@ class ExtendedPlacer(Placer):
             return scan.select()
         whole_F, fraction_F = np.divmod(sum_N[rows], 1)
         total_F = whole_F.astype(np.int64)
-        for extender in () if self._framework.user_code.skips.stateful_scores else self._extenders_of(pod):
-            if (scores_F := extender.prioritize(pod, rows.tolist())) is not None:
-                total_F += scores_F
+        if not self._framework.user_code.skips.stateful_scores:
+            for extender in self._extenders_of(pod):
+                if (scores_F := extender.prioritize(pod, rows.tolist())) is not None:
+                    total_F += scores_F
         is_best_F = total_F == total_F.max()
         is_best_F &= fraction_F == fraction_F[is_best_F].max()
         scan.start_with(rows[is_best_F])

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.assumptions import BindingHooks
-from kubesim._core.scheduler.attempt import Attempt
+from kubesim._core.scheduler.attempt import Attempt, is_users_plugin
 from kubesim._core.scheduler.row_results import RowResults
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import MINUTE
@@ -193,7 +193,7 @@ class Framework:
             missing_features = ~features
             return [plugin for plugin in plugins if not plugin.feature & missing_features or plugin in self.user_code.not_built_in]
 
-        with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature or plugin.checks]
+        with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature or is_users_plugin(plugin)]
         after_selection = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
         active = ActivePlugins(
             pre_filter=applicable(self.pre_filter),

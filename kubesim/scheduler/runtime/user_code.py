@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
+from kubesim._core.scheduler.attempt import is_users_plugin
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.framework.extender import ExtenderClient
 
@@ -64,11 +65,11 @@ class UserCode:
         extenders: Sequence[ExtenderClient],
         has_score_function: bool = False,
     ) -> None:
-        self.plugins = [plugin for plugin in not_built_in if plugin.checks]
+        self.plugins = [plugin for plugin in not_built_in if is_users_plugin(plugin)]
         self.not_built_in = not_built_in
         self.may_run = bool(not_built_in or extenders)
-        self._filters = [plugin for plugin in filters if plugin.checks]
-        self._scores = [plugin for plugin in scores if plugin.checks]
+        self._filters = [plugin for plugin in filters if is_users_plugin(plugin)]
+        self._scores = [plugin for plugin in scores if is_users_plugin(plugin)]
         # A function that is marked with ``per_node`` counts as stateful too, so that the mark changes no dry run.
         self._has_other_scores = has_score_function or any(extender.config.prioritize_verb for extender in extenders)
         self.has_scores = bool(self._scores) or self._has_other_scores
@@ -93,12 +94,12 @@ class UserCode:
         """Note that a plugin's Reserve has refused a node."""
         if lacks_unreserve(plugin):
             self._refusing_final_reserves.add(plugin.name)
-        elif plugin.checks:
+        elif is_users_plugin(plugin):
             self.has_refused = True
 
     def explain_error(self, plugin: Plugin, error: Exception) -> None:
         """Add a remedy to an exception of a plugin's Reserve, if a dry run has left out a score that may store data for it."""
-        if not (self.skips.stateful_scores and self._scores and plugin.checks):
+        if not (self.skips.stateful_scores and self._scores and is_users_plugin(plugin)):
             return
         with suppress(AttributeError):  # an exception that is a frozen dataclass takes no note
             error.add_note(
@@ -124,12 +125,12 @@ class UserCode:
 
 def is_score_stateful(plugin: Plugin) -> bool:
     """Return whether this is a user's plugin with a stateful score."""
-    return bool(plugin.checks) and _is_stateful(plugin, plugin.score_scope)
+    return is_users_plugin(plugin) and _is_stateful(plugin, plugin.score_scope)
 
 
 def lacks_unreserve(plugin: Plugin) -> bool:
     """Return whether this is a user's plugin without Unreserve, in its class or as an attribute of the instance."""
-    return bool(plugin.checks) and type(plugin).unreserve is Plugin.unreserve and "unreserve" not in vars(plugin)
+    return is_users_plugin(plugin) and type(plugin).unreserve is Plugin.unreserve and "unreserve" not in vars(plugin)
 
 
 def _is_stateful(plugin: Plugin, scope: Scope) -> bool:

@@ -74,7 +74,9 @@ def check_micro_times(kind: Kind, sent: Object | None, *olds: Object | None) -> 
     A value is accepted anyway if it equals that in one of ``olds``, the versions of the object that the client may have read. Simulated
     times are often whole seconds, which Python clients write back without a fraction.
     """
-    for path in () if kind.is_custom else MICRO_TIME_FIELDS.get(kind.kind, ()):
+    if kind.is_custom:
+        return
+    for path in MICRO_TIME_FIELDS.get(kind.kind, ()):
         text = get_in(sent, *path)
         old_texts = filter(None, (get_in(old, *path) for old in olds))
         # text[19:] is what follows the seconds.
