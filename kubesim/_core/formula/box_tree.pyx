@@ -3,7 +3,7 @@
 """Keep rows in *leaves* of up to 64 similar ones, each with a *box* around their fields. A row's *point* is the values of all its fields.
 
 A row descends the *forks* to its leaf. A full leaf is cut in two, at the mean of its widest field. If all its rows are equal, as empty
-nodes are, it becomes a *crowd* instead, which has one slot for any number of rows. Leaves are never joined; the tree is built anew.
+nodes are, it becomes a *crowd* instead, which has one slot for any number of rows. Leaves are never joined; the tree is rebuilt.
 
 For example, with leaves of two, rows with 8, 8 and 8 free cores form a crowd. The first gets a Pod, and has 5 left. A fork then sends
 all below 8 to a new leaf, whose box is [5, 5]. A search relies only on the boxes, so a poor cut costs time, but changes no result.
@@ -20,7 +20,7 @@ from kubesim._core.scheduler.memory cimport allocate
 LEAF_SIZE_MAX = 64  # tests lower it; shrinks to 2
 
 cdef enum:
-    SPARE_LEAVES = 5  # there is room for so many times the leaves that full ones would need
+    SPARE_LEAVES = 5  # the capacity is this many times the number of leaves that the rows would fill
     NO_FIELD = -1
 
 
@@ -33,7 +33,10 @@ cdef class BoxTree:
         self.memory = []
         self.scored_field_count = scored_field_count
         self.leaf_size_max = min(LEAF_SIZE_MAX, SLOTS)
-        self.capacity = (SPARE_LEAVES * row_count // self.leaf_size_max // SLOTS + 1) * SLOTS if row_count > self.leaf_size_max else 1
+        self.capacity = 1
+        if row_count > self.leaf_size_max:
+            leaf_count = SPARE_LEAVES * row_count // self.leaf_size_max
+            self.capacity = (leaf_count // SLOTS + 1) * SLOTS  # whole groups
         cdef Py_ssize_t group_count = (self.capacity + SLOTS - 1) // SLOTS
         self.tree.field_count = field_count
         self.tree.block_count = (row_count + BLOCK_ROWS - 1) // BLOCK_ROWS
@@ -59,7 +62,7 @@ cdef class BoxTree:
         return add_below(self, descend(self, &self.root, point_F), row, point_F)
 
     cdef bint move(self, Py_ssize_t row, const double *point_F) except -1 nogil:
-        """Give a row another point. Return as ``add``."""
+        """Give a row another point. The result is as for ``add``."""
         cdef Py_ssize_t field
         if self.capacity == 1:  # a search reads no box of a single leaf
             for field in range(self.tree.field_count):
@@ -81,6 +84,7 @@ cdef inline double *low_of(BoxTree boxes, size_t leaf, Py_ssize_t field) noexcep
 
 
 cdef inline void fit_field(BoxTree boxes, Py_ssize_t leaf, Py_ssize_t field) noexcept nogil:
+    """Shrink one field of a leaf's box to the values of its rows."""
     cdef double *low = low_of(boxes, leaf, field)
     boxes.loops.extremes(values_of(boxes, leaf) + field * SLOTS, boxes.tree.leaves[leaf].size, low, low + SLOTS)
 
@@ -112,6 +116,7 @@ cdef inline void remove(BoxTree boxes, Py_ssize_t row) noexcept nogil:
     cdef double *low = low_of(boxes, number, 0)
     cdef double value
     cdef Py_ssize_t field
+    cdef bint was_at_end
     if leaf.crowd_size > 1:
         remove_row(leaf.crowd_B, row)
         leaf.crowd_size -= 1
@@ -125,7 +130,8 @@ cdef inline void remove(BoxTree boxes, Py_ssize_t row) noexcept nogil:
     for field in range(boxes.tree.field_count):
         value = values[slot]
         values[slot] = values[leaf.size]
-        if (field < boxes.scored_field_count) & (low[0] < low[SLOTS]) & ((value == low[0]) | (value == low[SLOTS])):
+        was_at_end = (low[0] < low[SLOTS]) & ((value == low[0]) | (value == low[SLOTS]))  # ``&`` and ``|`` leave a single branch
+        if (field < boxes.scored_field_count) & was_at_end:
             fit_field(boxes, number, field)
         values += SLOTS
         low += 2 * SLOTS
@@ -226,6 +232,7 @@ cdef void cut(BoxTree boxes, int32_t *link, Py_ssize_t field, double newcomer) n
     cdef const double *values = values_of(boxes, old)
     cdef Py_ssize_t slot
     cdef Py_ssize_t size = leaf.size
+    cdef bint side
     cdef Fork *fork = &boxes.forks[new - 1]
     fork.field = field
     fork.limit = limit_of_cut(boxes, old, field, newcomer)
@@ -238,4 +245,5 @@ cdef void cut(BoxTree boxes, int32_t *link, Py_ssize_t field, double newcomer) n
         return
     empty_leaf(boxes, old)
     for slot in range(size):  # a row moves only to an earlier slot of the old leaf
-        append(boxes, ~fork.branches[values[field * SLOTS + slot] > fork.limit], leaf.rows[slot], values + slot, SLOTS)
+        side = values[field * SLOTS + slot] > fork.limit
+        append(boxes, ~fork.branches[side], leaf.rows[slot], values + slot, SLOTS)

@@ -2,12 +2,12 @@
 # The checked build turns ``nonecheck`` on, with which Cython refuses ``self.count += 1`` without the GIL.
 """The ``Scorer`` of a function that is marked with ``per_node``.
 
-1. The first choice records the function, only to check the mark. One that compares nodes is from then on called as if it had none.
+1. The first choice records the function, only to check the mark. If it compares nodes, the mark is ignored from then on.
 2. In a ``WholeRun``, a later choice records it again, for its formula. That must give the bits of a plain call, or is dropped.
 3. The formula then scores in place of the function, below the cache of the base class. The audits still call the function.
 4. In the array loop, ``search`` answers most Pods from the tree, without the filter, the cache and the GIL.
 
-A Pod that fails the guards of all recordings is recorded anew. If a formula gives NaN, the function is called, and raises any error.
+If a Pod fails all guards, the function is recorded again. If a formula gives NaN, the function is called, and raises any error.
 """
 
 cimport cython
@@ -108,6 +108,7 @@ cdef class MarkedScorer(CachingScorer):
             self.formula = formula
 
     cdef int begin_again(self, run) except -1:
+        """Drop all formulas, and record new ones for a ``WholeRun``. With None, the recordings only check the mark."""
         self.drop_formulas()
         self.run = run
         self.formulas = Formulas(self.inputs)
@@ -120,7 +121,8 @@ cdef class MarkedScorer(CachingScorer):
         if self.run is not None and recording.refusal:
             self.score.no_formula_reason = recording.refusal
         cdef bint has_score = self.run is not None and not recording.refusal
-        if self.compares_nodes or not (has_score or recording.has_branch or self.formulas.count):
+        cdef bint may_need_recordings = has_score or recording.has_branch or self.formulas.count
+        if self.compares_nodes or not may_need_recordings:
             self.drop_formulas()
             return NULL
         if has_score and recording.reads_single_gpus():
@@ -141,9 +143,10 @@ cdef class MarkedScorer(CachingScorer):
         return formula
 
     cdef bint equals_call(self, const Formula *formula, const uint64_t *rows_B, Py_ssize_t count) except -1:
-        """Return whether a formula gives some rows the scores of the function, or else NaN, with which it leaves them to that."""
+        """Return whether a formula gives some rows the function's scores. NaN passes too, since it leaves a row to the function."""
         scores_K = self.formulas.scores(formula, rows_B, count)
-        return ((scores_K == self.call(rows_B, count)) | (scores_K != scores_K)).all()
+        is_nan_K = scores_K != scores_K
+        return ((scores_K == self.call(rows_B, count)) | is_nan_K).all()
 
     cdef int give_up(self, str reason) except -1:
         """Call the function for the rest of the run."""
@@ -160,7 +163,8 @@ cdef class MarkedScorer(CachingScorer):
 
     cdef int offer_tree(self) except -1:
         """Let ``search`` answer, after a formula was added."""
-        if self.amounts is None or (self.tree is not None and self.tree.boxes.scored_field_count == len(self.formulas.fields)):
+        cdef bint has_all_fields = self.tree is not None and self.tree.boxes.scored_field_count == len(self.formulas.fields)
+        if self.amounts is None or has_all_fields:
             return 0
         self.drop_tree()
         self.tree = TreeSearch(self.formulas, self.amounts)

@@ -1,4 +1,4 @@
-/* Run a program: each instruction in turn, on all items. The results have the bits of numpy's. loops_body.h includes this. */
+/* Run a program: each instruction in turn, on all items. The results equal numpy's, bit for bit. loops_body.h includes this. */
 
 #define MAGNITUDE(a) ((vec)((mask)(a) & INT64_MAX))
 #define ONE_IF(m) ((vec)((mask)(m) & (mask)SPLAT(1.0)))

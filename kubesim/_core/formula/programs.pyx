@@ -21,7 +21,7 @@ cdef extern from "formula_builds.h":
     const Loops *choose_loops(bint is_portable)
 
 cdef enum:
-    REGISTER_GAP = 8  # some of numpy's loops take adjacent arrays for overlapping ones, and then round otherwise
+    REGISTER_GAP = 8  # some of numpy's loops take adjacent arrays for overlapping ones, and then round differently
 
 cdef struct UfuncHead:  # follows the head of the object, as in numpy's headers
     int input_count, output_count, argument_count, identity
@@ -52,19 +52,19 @@ cdef class Formulas:
         cdef Formula *formula = &self.formulas[self.count]
         cdef Assembler assembler = Assembler(self)
         graph = recording.graph
-        results = [recording.score] if has_score else []
-        score_terms = graph.needed_for(*results)
-        if has_score and range_of is not None:
-            results.append(recording.ceiling(range_of))
-        scalars = [term for term in graph.needed_for(recording.guard, *results) if term.is_scalar]
+        score = recording.score if has_score else None
+        ceiling = recording.ceiling(range_of) if has_score and range_of is not None else None
+        results = [term for term in (recording.guard, score, ceiling) if term is not None]
+        scalars = [term for term in graph.needed_for(*results) if term.is_scalar]
         formula.scalars = assembler.assemble(scalars, recording.guard)
         formula.has_score = has_score
         if has_score:
-            formula.score = assembler.assemble(score_terms, recording.score)
+            score_terms = graph.needed_for(score)
+            formula.score = assembler.assemble(score_terms, score)
             operations = [term.name for term in score_terms if term.arguments and not term.is_scalar]
             formula.row_cost = sum([OWN_COST if name in OPERATIONS else NUMPY_COST for name in operations])
-        if len(results) > 1:
-            formula.ceiling = assembler.assemble(graph.needed_for(results[1]), results[1])
+        if ceiling is not None:
+            formula.ceiling = assembler.assemble(graph.needed_for(ceiling), ceiling)
         self.count += 1
 
     cdef const Formula *for_present_pod(self) except? NULL:
@@ -75,7 +75,7 @@ cdef class Formulas:
         return first_passed(self)
 
     cdef const Formula *for_requests(self, const double *request_C) noexcept nogil:
-        """The same for a Pod of the array loop."""
+        """Like ``for_present_pod``, for the requests of a Pod of the array loop."""
         cdef Request request
         for request in self.requests[: self.request_count]:
             fill(request.items, 0 if request.index < 0 else request_C[request.index] / request.unit)
@@ -171,7 +171,7 @@ cdef class Assembler:
         return program
 
     cdef tuple locate(self, term, double *register):
-        """Return the members of a term's ``Operand``."""
+        """Return the members of a term's ``Operand``: its address, field and step."""
         if term.name == "request":
             return <size_t> self.request_items(term.detail), 0, 0
         if term.name == "field":
@@ -196,6 +196,7 @@ cdef class Assembler:
             use_numpy_loop(instruction, getattr(np, term.name))
 
     cdef Py_ssize_t number_of(self, tuple field) except -1:
+        """Return the number of a field, which is added to ``fields`` if it is new."""
         cdef Formulas formulas = self.formulas
         if field not in formulas.fields:
             formulas.packed = NULL
@@ -207,6 +208,7 @@ cdef class Assembler:
         return formulas.fields.index(field)
 
     cdef double *request_items(self, str resource) except NULL:
+        """Return where the programs read the Pod's request of a resource. The first call allocates that place."""
         cdef Formulas formulas = self.formulas
         cdef ScoreColumn column = formulas.inputs.column(resource)
         cdef Request *earlier = formulas.requests

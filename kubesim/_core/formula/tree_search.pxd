@@ -7,9 +7,9 @@ from kubesim._core.formula.programs cimport Formula
 from kubesim._core.formula.structs cimport Loops, Search
 
 
-cdef struct Source:  # a field is (its value on an empty row + used_share * used) / unit
+cdef struct Source:  # a field is (its value on an empty row + used_sign * used) / unit
     Py_ssize_t column   # of ``used_NC``
-    int64_t used_share  # -1, 0 or 1
+    int64_t used_sign   # -1, 0 or 1
     double unit
 
 

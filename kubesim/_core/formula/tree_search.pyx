@@ -26,7 +26,7 @@ cdef enum:
     UNSCORED_WEIGHT_DIVISOR = 4
 
 cdef int64_t SCATTERING_PRIME = 2654435761
-cdef dict USED_SHARES = {"free": -1, "used": 1, "allocatable": 0}
+cdef dict USED_SIGNS = {"free": -1, "used": 1, "allocatable": 0}
 
 
 @cython.final
@@ -77,15 +77,17 @@ cdef class TreeSearch:
         add_filters(self, fields, amounts)
         add_sources(self, fields, amounts)
         weights = [weight_of(amounts, kind, resource) for kind, resource in fields]
-        weights[len(formulas.fields) :] = [weight / UNSCORED_WEIGHT_DIVISOR for weight in weights[len(formulas.fields) :]]
-        self.boxes = BoxTree(weights, len(formulas.fields), self.row_count)
+        scored_count = len(formulas.fields)
+        for field in range(scored_count, len(fields)):
+            weights[field] /= UNSCORED_WEIGHT_DIVISOR
+        self.boxes = BoxTree(weights, scored_count, self.row_count)
         self.boxes.loops = self.loops
         self.search.ties = <Tie *> allocate(self.memory, self.boxes.capacity * sizeof(Tie))
         self.search.ceilings = <double *> allocate(self.memory, self.boxes.capacity * sizeof(double))
         self.search.tops = <double *> allocate(self.memory, (self.boxes.capacity // SLOTS + 1) * sizeof(double))
 
     cdef int move(self, Py_ssize_t row) except -1 nogil:
-        """Hear that a row's usage has changed."""
+        """Note that a row's usage has changed."""
         if self.is_built:
             read_row(self, row)
             self.is_built = self.boxes.move(row, self.point_F)
@@ -133,6 +135,7 @@ cdef int add_filters(TreeSearch tree, list fields, RunAmounts amounts) except -1
 
 
 cdef int add_sources(TreeSearch tree, list fields, RunAmounts amounts) except -1:
+    """Prepare ``read_row``: set how each field is computed from a row's usage."""
     cdef ScoreColumn column
     cdef Py_ssize_t field
     tree.source_F = <Source *> allocate(tree.memory, len(fields) * sizeof(Source))
@@ -141,7 +144,7 @@ cdef int add_sources(TreeSearch tree, list fields, RunAmounts amounts) except -1
     for field, (kind, resource) in enumerate(fields):
         column = amounts.column(resource)
         is_requested = column.index >= 0
-        tree.source_F[field] = Source(max(column.index, 0), USED_SHARES[kind] * is_requested, column.unit)
+        tree.source_F[field] = Source(max(column.index, 0), USED_SIGNS[kind] * is_requested, column.unit)
         if kind != "used":
             empty_NF[:, field] = column.host_allocatable_N
     empty_NF[:, len(fields)] = (<ScoreColumn> amounts.column("pods")).host_allocatable_N
@@ -155,7 +158,8 @@ cdef double weight_of(RunAmounts amounts, str kind, str resource) except -1:
     cdef double weight = 1 / (amounts.range_of("allocatable", resource)[1] or 1)
     if kind != "allocatable":
         return weight
-    size_count = 1 + np.count_nonzero(np.diff(np.sort(column.host_allocatable_N)))
+    sizes = np.sort(column.host_allocatable_N)
+    size_count = 1 + np.count_nonzero(np.diff(sizes))
     return weight * SIZE_WEIGHT if size_count <= FEW_SIZES_MAX else weight
 
 
@@ -169,7 +173,7 @@ cdef inline void read_row(TreeSearch tree, Py_ssize_t row) noexcept nogil:
     cdef Py_ssize_t field
     for field in range(field_count):
         source = &tree.source_F[field]
-        amount = empty_F[field] + source.used_share * used_C[source.column]
+        amount = empty_F[field] + source.used_sign * used_C[source.column]
         tree.point_F[field] = amount if source.unit == 1 else amount / source.unit
     cdef bint is_full = used_C[tree.width - 1] >= empty_F[field_count]
     if is_full != has_row(tree.full_B, row):
@@ -178,13 +182,15 @@ cdef inline void read_row(TreeSearch tree, Py_ssize_t row) noexcept nogil:
 
 
 cdef bint build(TreeSearch tree) except -1 nogil:
-    """Add all rows anew, and return whether they have found room. They come in a scattered order, so that early cuts are good ones."""
+    """Clear the tree and add all rows, in a scattered order so that early cuts are good ones. Return whether they have found room."""
     cdef Py_ssize_t _
     cdef Py_ssize_t row = 0
     cdef Py_ssize_t step = SCATTERING_PRIME % tree.row_count
     tree.boxes.clear()
     for _ in range(tree.row_count):
-        row += step if row + step < tree.row_count else step - tree.row_count
+        row += step
+        if row >= tree.row_count:
+            row -= tree.row_count
         read_row(tree, row)
         if not tree.boxes.add(row, tree.point_F):
             return False

@@ -4,7 +4,8 @@ A box has a low and a high end of each field. This is interval arithmetic: the h
 end of ``b``. Rounding never reverses an order, so the same operations give a true bound. Only ``exp`` and the like need a margin.
 
 A term is *doubtful* in a box if it may be NaN there. Such a box has the ceiling inf, so its nodes are scored, and a NaN is found.
-Each term also has a *range*, which holds for all boxes and Pods of a run. Its sign spares most corners and most tests for NaN.
+Each term also has a *range*, which holds for all boxes and Pods of a run. Where it fixes the term's sign, fewer combinations of ends
+need to be computed, and most tests for NaN can be left out.
 """
 
 from collections.abc import Callable, Sequence
@@ -38,7 +39,10 @@ DOMAIN_STARTS = {"sqrt": 0.0, "log": 0.0, "log2": 0.0, "log10": 0.0, "log1p": -1
 
 
 class Bounds(NamedTuple):
-    """A term's ends in a box, and whether it is doubtful there. If not, ``least <= low <= value <= high <= most``."""
+    """What is known about a term's value. Unless it is doubtful, ``least <= low <= value <= high <= most``.
+
+    ``low``, ``high`` and ``doubt`` are terms, which are computed for each box. ``least`` and ``most`` are the range.
+    """
 
     low: Term
     high: Term
@@ -55,6 +59,12 @@ class Bounds(NamedTuple):
     def may_be_zero(self) -> bool:
         """Whether its range has 0."""
         return self.least <= 0 <= self.most
+
+    def ends_towards(self, direction: int) -> list[Term]:
+        """Return the high end for 1, the low end for -1, and both for 0."""
+        if direction == 0:
+            return [self.high, self.low]
+        return [self.high if direction > 0 else self.low]
 
 
 def ceiling_of(graph: Graph, score: Term, range_of: RangeOf) -> Term:
@@ -88,7 +98,7 @@ class Intervals:
             return self._corners(name, [self._absolute(arguments[0])] * 2, (1, 1))
         if name == "not_equal" and term.arguments[0] is term.arguments[1]:  # a test for NaN
             return self._between(0, 0, arguments[0].doubt)
-        if name == "subtract" and _is_left_by_pod(*term.arguments):
+        if name == "subtract" and _is_room_after_pod(*term.arguments):
             return self._subtract(*arguments)._replace(least=0)
         if name in RULES:
             return RULES[name](self, *arguments)
@@ -132,7 +142,8 @@ class Intervals:
             return self._between(values[0], values[0], doubt)
 
         def end(side: int, join: str) -> Term:
-            candidates = [[each.high] * (slope != -side) + [each.low] * (slope != side) for each, slope in zip(arguments, slopes)]
+            """Return the result's high end if ``side`` is 1, and its low end if it is -1."""
+            candidates = [each.ends_towards(slope * side) for each, slope in zip(arguments, slopes)]
             terms = dict.fromkeys(graph(name, *corner) for corner in product(*candidates))
             return reduce(lambda one, other: graph(join, one, other), terms)
 
@@ -146,6 +157,7 @@ class Intervals:
         return a._replace(doubt=doubt, least=limit, most=max(a.most, limit))
 
     def _at_most(self, a: Bounds, limit: float) -> Bounds:
+        """Doubt the boxes in which a term may be above a limit."""
         if a.most <= limit:
             return a
         doubt = self._graph.either(a.doubt, self._graph("less", self._graph.constant(limit), a.high))
@@ -160,7 +172,7 @@ class Intervals:
         offsets = self._between(-ABSOLUTE_MARGIN, ABSOLUTE_MARGIN, self._graph.false)
         widened = self._add(self._multiply(a, factors), offsets)
         if a.least >= 0 > widened.least:
-            return widened._replace(low=self._graph("maximum", widened.low, self._graph.false), least=0)
+            return widened._replace(low=self._graph("maximum", widened.low, self._graph.zero), least=0)
         return widened
 
     # ---- operations ----------------------------------------------------------------------------------------------------------
@@ -179,12 +191,12 @@ class Intervals:
 
     def _divide(self, a: Bounds, b: Bounds, name: str = "divide") -> Bounds:
         graph = self._graph
-        if inf in (-b.least, b.most):
+        if b.least == -inf or b.most == inf:  # inf / inf is NaN
             a = self._finite(a)
         if b.sign:
             b = self._at_least(b, SMALLEST) if b.sign > 0 else self._at_most(b, -SMALLEST)
             return self._corners(name, [a, b], (b.sign, -a.sign))
-        has_zero = graph("minimum", graph("less_equal", b.low, graph.false), graph("less_equal", graph.false, b.high))
+        has_zero = graph("minimum", graph("less_equal", b.low, graph.zero), graph("less_equal", graph.zero, b.high))
         quotient = self._corners(name, [a, b._replace(doubt=graph.either(b.doubt, has_zero))], (0, -a.sign))
         return quotient._replace(least=-inf, most=inf)
 
@@ -196,24 +208,25 @@ class Intervals:
 
     def _remainder(self, a: Bounds, b: Bounds) -> Bounds:
         b = self._at_least(b, SMALLEST)
-        return Bounds(self._graph.false, b.high, self._graph.either(self._finite(a).doubt, b.doubt), 0, b.most)
+        return Bounds(self._graph.zero, b.high, self._graph.either(self._finite(a).doubt, b.doubt), 0, b.most)
 
     def _absolute(self, a: Bounds) -> Bounds:
         if a.sign > 0:
             return a
         size = self._corners("maximum", [a, self._corners("negative", [a], (-1,))], (1, 1))
-        return size._replace(low=self._graph("maximum", size.low, self._graph.false), least=max(size.least, 0))
+        return size._replace(low=self._graph("maximum", size.low, self._graph.zero), least=max(size.least, 0))
 
     def _power(self, a: Bounds, b: Bounds) -> Bounds:
-        if b.least == b.most and b.least % 2 == 0:
+        has_fixed_exponent = b.least == b.most
+        if has_fixed_exponent and b.least % 2 == 0:
             a = self._absolute(a)
-        elif b.least == b.most and b.least % 2 == 1 and b.least > 0:
+        elif has_fixed_exponent and b.least % 2 == 1 and b.least > 0:
             return self._widened(self._corners("power", [a, b], (1, 1)))
         a = self._at_least(a, 0 if b.least >= 0 else SMALLEST)  # the sign of a zero matters for a negative exponent
         slope_of_exponent = 1 if a.least >= 1 else -1 if a.most <= 1 else 0
         return self._widened(self._corners("power", [a, b], (b.sign, slope_of_exponent)))
 
-    def _wave(self, a: Bounds) -> Bounds:
+    def _sine(self, a: Bounds) -> Bounds:
         return self._between(-1 - RELATIVE_MARGIN, 1 + RELATIVE_MARGIN, self._finite(a).doubt)
 
     def _equal(self, a: Bounds, b: Bounds) -> Bounds:
@@ -252,14 +265,14 @@ RULES: dict[str, Callable[..., Bounds]] = {
     "remainder": Intervals._remainder,
     "absolute": Intervals._absolute,
     **dict.fromkeys(("power", "pow", "float_power"), Intervals._power),
-    **dict.fromkeys(("sin", "cos"), Intervals._wave),
+    **dict.fromkeys(("sin", "cos"), Intervals._sine),
     "equal": Intervals._equal,
     "not_equal": Intervals._not_equal,
     "where": Intervals._where,
 }
 
 
-def _is_left_by_pod(amount: Term, request: Term) -> bool:
+def _is_room_after_pod(amount: Term, request: Term) -> bool:
     """Return whether a difference is a node's free or allocatable amount minus the request of the same resource."""
     fields = [(kind, request.detail) for kind in ("free", "allocatable")]
     return amount.name == "field" and request.name == "request" and amount.detail in fields

@@ -12,16 +12,20 @@ FLOAT = np.dtype(np.float64)
 INTEGER = np.dtype(np.int64)
 BOOLEAN = np.dtype(bool)
 SYNONYMS = {"fabs": "absolute", "true_divide": "divide"}
-ON_BOOLEANS = {
+ON_BOOLEANS = {  # the operation on 0.0 and 1.0 that stands for each of these
     **dict.fromkeys(("logical_and", "bitwise_and", "multiply"), "minimum"),
     **dict.fromkeys(("logical_or", "bitwise_or", "add"), "maximum"),
     **dict.fromkeys(("logical_xor", "bitwise_xor"), "not_equal"),
 }
 ON_INTEGERS = OWN_OPERATIONS | {"remainder", "fmod", "sign"}
 MAY_GIVE_NEGATIVE_ZERO = ("multiply", "negative", "trunc", "floor_divide", "remainder", "fmod")
-RAISE_IN_PYTHON = ("divide", "floor_divide", "remainder", "pow")
+RAISE_IN_PYTHON = ("divide", "floor_divide", "remainder", "pow")  # on plain floats, where numpy gives inf or NaN
 # The positions of the arguments in which the sign of a zero changes more than the sign of a zero result.
-SIGNED_ZERO_MATTERS = {"divide": (1,), "floor_divide": (1,), "copysign": (1,), "arctan2": (0, 1), "power": (0,), "float_power": (0,)}
+SIGNED_ZERO_MATTERS = {
+    **dict.fromkeys(("divide", "floor_divide", "copysign"), (1,)),
+    **dict.fromkeys(("power", "pow", "float_power"), (0,)),
+    "arctan2": (0, 1),
+}
 
 
 class Operand(NamedTuple):
@@ -47,7 +51,8 @@ def term_of(recording: Recording, name: str, operands: Sequence[Operand], result
         return graph.where(*terms)
     if dtype == BOOLEAN:
         return _boolean(graph, name, operands)
-    if name == "positive" or (name == "astype" and (dtype == FLOAT or dtype_of(operands[0].value) != FLOAT)):
+    is_lossless_cast = name == "astype" and (dtype == FLOAT or dtype_of(operands[0].value) != FLOAT)
+    if name == "positive" or is_lossless_cast:
         return terms[0]
     if dtype == INTEGER:
         return _integer(recording, "trunc" if name == "astype" else name, terms)
@@ -85,7 +90,7 @@ def _integer(recording: Recording, name: str, terms: list[Term]) -> Term:
         raise NotRecorded(f"{name} of integers")
     term = graph(name, *terms)
     if name in MAY_GIVE_NEGATIVE_ZERO:
-        term = graph("add", term, graph.false)  # an integer is never -0.0
+        term = graph("add", term, graph.zero)  # an integer is never -0.0
     recording.doubt_unless_exact(term)
     return term
 
@@ -95,13 +100,15 @@ def _float(recording: Recording, name: str, operands: Sequence[Operand]) -> Term
     if name == "square":
         return _float(recording, "multiply", [operands[0]] * 2)
     if name == "reciprocal":
-        return _float(recording, "divide", [Operand(graph.true, 1.0), operands[0]])
-    for position in SIGNED_ZERO_MATTERS.get("power" if name == "pow" else name, ()):
+        return _float(recording, "divide", [Operand(graph.one, 1.0), operands[0]])
+    for position in SIGNED_ZERO_MATTERS.get(name, ()):
         if operands[position].term.has_unsure_zero:
             recording.doubt(graph.opposite(operands[position].term))
     if name in OWN_OPERATIONS or name == "pow":
         return graph(name, *(each.term for each in operands))
-    if "d" * len(operands) + "->d" not in getattr(getattr(np, name, None), "types", ()) or name in ("nextafter", "spacing"):
+    loop_signatures = getattr(getattr(np, name, None), "types", ())
+    float_signature = "d" * len(operands) + "->d"
+    if float_signature not in loop_signatures or name in ("nextafter", "spacing"):
         raise NotRecorded(f"np.{name}")
-    # numpy's own loop will run. It may take another way for a scalar, so an array must stay one.
+    # numpy's own loop will run. It may round differently for a scalar, so an operand that was an array must stay one.
     return graph(name, *(graph.spread(each.term) if np.ndim(each.value) else each.term for each in operands))

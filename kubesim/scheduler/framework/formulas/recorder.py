@@ -79,7 +79,7 @@ def record(function: Callable[..., Any], pod: Any, nodes: Any) -> Recording:
 
 def _term_of_answer(recording: Recording, answer: Any) -> Term:
     if not is_symbol(answer):
-        return constant_of(recording, answer, rank=1)
+        return constant_of(recording, answer, ndim=1)
     if answer._recording is not recording or answer._mask is not None or np.ndim(answer._real) != 1:
         raise NotRecorded("an answer that is not an array of the nodes")
     return answer._terms[0]

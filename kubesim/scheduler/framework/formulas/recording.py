@@ -21,8 +21,8 @@ class NotRecorded(Exception):
 class PlainWrite:
     """A write of a symbol's values to a plain array, by ``+=`` or ``out=``. It returns a new symbol, which has the terms.
 
-    The array itself has no terms, so what the function computes from it would pass for a constant. That does not happen if the symbol
-    takes its place, as in ``total += symbol``. The sign of that is that the array is freed before the symbol.
+    The array itself has no terms, so whatever the function computes from it later would be mistaken for a constant. ``total += symbol`` is
+    safe, because it binds the name to the new symbol. That case is recognised by the array being freed before the symbol.
     """
 
     def __init__(self, array: Any, symbol: object) -> None:
@@ -72,7 +72,7 @@ class Recording:
             self.refusal = cause + _place_in_function()
 
     def note_comparison(self, cause: str) -> None:
-        """Give up the formula, and the mark too."""
+        """Give up the formula. The function breaks the promise of ``per_node``, so its scores must not be cached either."""
         if not self.compares_nodes and not self.is_over:
             self.compares_nodes = True
             self.refusal = f"it compares nodes by {cause}{_place_in_function()}"
@@ -95,9 +95,9 @@ class Recording:
 
     def doubt_unless_exact(self, integer: Term) -> None:
         """Doubt the nodes for which an integer is too large for a float, or is NaN, as after a division by 0."""
-        if not integer.size_max < EXACT_MAX:
-            size = self.graph("absolute", integer)
-            self._largest_integer = size if self._largest_integer is None else self.graph("maximum", self._largest_integer, size)
+        if not integer.magnitude_max < EXACT_MAX:
+            magnitude = self.graph("absolute", integer)
+            self._largest_integer = magnitude if self._largest_integer is None else self.graph("maximum", self._largest_integer, magnitude)
 
     def reads_single_gpus(self) -> bool:
         """Return whether the score depends on ``gpu_free``."""
@@ -112,10 +112,11 @@ class Recording:
     def set_score(self, answer: Term) -> None:
         """Complete the formula with what the function has returned."""
         graph = self.graph
-        unsure = graph.constant(nan)
+        in_doubt = graph.constant(nan)
         if self._largest_integer is not None:
-            answer = graph.where(graph("less", self._largest_integer, graph.constant(EXACT_MAX)), answer, unsure)
-        self.score = graph.spread(graph.where(self._doubt, unsure, answer))
+            is_exact = graph("less", self._largest_integer, graph.constant(EXACT_MAX))
+            answer = graph.where(is_exact, answer, in_doubt)
+        self.score = graph.spread(graph.where(self._doubt, in_doubt, answer))
 
 
 def _place_in_function() -> str:

@@ -47,7 +47,8 @@ def _nan_to_num(x: Any, *, nan: Any = 0.0, posinf: Any = None, neginf: Any = Non
 def _interp(x: Any, xp: Any, fp: Any, left: Any = None, right: Any = None) -> Any:
     points = np.array([xp, fp], float)
     is_rising = (np.diff(points[0]) > 0).all()
-    if not (is_rising and np.isfinite(points).all() and _interp_rounds_twice()) or np.signbit(points[1][points[1] == 0]).any():
+    has_negative_zero = np.signbit(points[1][points[1] == 0]).any()
+    if has_negative_zero or not (is_rising and np.isfinite(points).all() and _interp_rounds_twice()):
         raise NotRecorded
     return _lines(x, points.T.tolist(), left, right)
 
@@ -57,8 +58,9 @@ def _lines(x: Any, points: list[list[float]], left: Any = None, right: Any = Non
     lines = [(y1 - y0) / (x1 - x0) * (x - x0) + y0 for (x0, y0), (x1, y1) in pairwise(points)]
     (first_x, first_y), *inner, (last_x, last_y) = points
     conditions = [x < first_x, *(x < end for end, _ in inner), x >= last_x]
-    choices = [first_y if left is None else left, *lines[:-1], last_y if right is None else np.where(x == last_x, last_y, right)]
-    return _select(conditions, choices, lines[-1])  # NaN meets no condition, and stays NaN
+    before_first = first_y if left is None else left
+    from_last = last_y if right is None else np.where(x == last_x, last_y, right)
+    return _select(conditions, [before_first, *lines[:-1], from_last], lines[-1])  # NaN meets no condition, and stays NaN
 
 
 @cache
@@ -69,7 +71,7 @@ def _interp_rounds_twice() -> bool:
 
 
 def _sum(columns: list[Any]) -> Any:
-    """Add in numpy's order."""
+    """Add in numpy's order: every eighth item into each of eight sums, then those in pairs, and then the remaining items."""
     if len(columns) > PAIRWISE_COUNT_MAX:
         raise NotRecorded
     numbers = [each.astype(int) if each.dtype == bool else each for each in columns]

@@ -12,7 +12,7 @@ from kubesim.interruptions import raise_if_interruption
 from kubesim.scheduler.framework.formulas.comparisons import WATCHED_COUNT, WatchedItem, mixes_nodes
 from kubesim.scheduler.framework.formulas.recording import PlainWrite
 from kubesim.scheduler.framework.formulas.rewrites import REDUCTIONS, REWRITES
-from kubesim.scheduler.framework.formulas.values import Value, is_symbol, rank_of, real
+from kubesim.scheduler.framework.formulas.values import Value, is_symbol, ndim_of, real
 
 ALL = slice(None)
 CONVERSION = "np.asarray or a list of arrays"  # to a symbol, ``np.mean([a, b], axis=0)`` looks like ``np.asarray(a)``
@@ -32,11 +32,13 @@ class Symbol(Value):
 
     def __bool__(self) -> bool:
         recording = self._recording
-        if rank_of(self._real) or recording.refusal or recording.is_over:
+        if ndim_of(self._real) or recording.refusal or recording.is_over:
             return bool(self._escape("a branch on an array"))
         recording.has_branch = True
-        recording.require((recording.graph.truth if self._real else recording.graph.opposite)(self._terms[0]))
-        return bool(self._real)
+        term = self._terms[0]
+        is_true = bool(self._real)
+        recording.require(recording.graph.truth(term) if is_true else recording.graph.opposite(term))
+        return is_true
 
     def __len__(self) -> int:
         if self._mask is not None:
@@ -49,7 +51,7 @@ class Symbol(Value):
         return iter([*first_items, *items[WATCHED_COUNT:]])
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._real, name)  # a name that the real value lacks spoils nothing
+        found = getattr(self._real, name)  # raises for a name that the real value lacks, which does not end the recording
         if name in ("dtype", "ndim") or (name in ("shape", "size") and self._mask is None):
             return found
         if name in METHODS:
@@ -74,12 +76,14 @@ class Symbol(Value):
         rows, *columns = index if type(index) is tuple and index else (index,)
         if self._is_mask(index) and self._real.ndim == 1:
             return self._new(self._terms, result, index._terms[0])
-        if _takes_all(rows) and len(columns) < 2 and all(type(each) in (int, slice, type(None)) for each in columns):
+        has_simple_columns = len(columns) < 2 and all(type(each) in (int, slice, type(None)) for each in columns)
+        if _takes_all(rows) and has_simple_columns:
             return self._view(columns[0] if columns else ALL, result)
         self._note_index(rows)
         return WatchedItem.of(self._recording, index, result) if type(index) is int else result
 
     def _view(self, columns: int | slice | None, result: Any) -> Any:
+        """Return the symbol of ``self[:, columns]``."""
         if self._recording.refusal or not result.size or result.ndim > 2:
             self._recording.refuse("a matrix")
             return self._unknown(result)
@@ -89,22 +93,24 @@ class Symbol(Value):
         return view
 
     def __setitem__(self, index: Any, value: Any) -> None:
-        is_scalar = not rank_of(real(value))
+        is_scalar = not ndim_of(real(value))
         value_mask = value._mask if is_symbol(value) else None
         if self._is_mask(index) and (is_scalar or (value_mask is index._terms[0] and self._real.ndim == 1)):
             self._assign(value, where=index)
-        elif _takes_all(index) and (is_scalar or (value_mask is self._mask and rank_of(real(value)) == self._real.ndim)):
+        elif _takes_all(index) and (is_scalar or (value_mask is self._mask and ndim_of(real(value)) == self._real.ndim)):
             self._assign(value, where=True)
         else:
             self._note_index(index[0] if type(index) is tuple and index else index)
         self._compute(operator.setitem, self, index, value)
 
     def _is_mask(self, index: Any) -> bool:
+        """Return whether an index is a symbol with a boolean for each of this array's items."""
         if not is_symbol(index) or index._mask is not None or self._mask is not None:
             return False
-        return rank_of(index._real) > 0 and index._real.dtype == bool and index._real.shape == self._real.shape
+        return ndim_of(index._real) > 0 and index._real.dtype == bool and index._real.shape == self._real.shape
 
     def _note_index(self, rows: Any) -> None:
+        """Give up the formula for an index that selects some of the nodes."""
         if type(rows) is slice and not _takes_all(rows):
             self._recording.note_comparison("a slice of them")
         self._escape("an index")
@@ -114,12 +120,13 @@ class Symbol(Value):
     def __array_ufunc__(self, ufunc: np.ufunc, method: str, *operands: Any, **options: Any) -> Any:
         name = ufunc.__name__
         is_elementwise = method == "__call__" and ufunc.nout == 1 and not ufunc.signature
-        if not is_elementwise or options.keys() - {"out", "where"} or options.keys() == {"where"}:
+        has_known_options = options.keys() in (set(), {"out"}, {"out", "where"})
+        if not (is_elementwise and has_known_options):
             return self._call(name if method == "__call__" else method, getattr(ufunc, method), operands, options)
         if getattr(np, name, None) is not ufunc:
             self._recording.refuse(f"the ufunc {name}, which is not numpy's")
-        if name == "power" and isinstance(operands[0], np.generic) and not rank_of(real(operands[1])):
-            self._recording.refuse("a power of a numpy scalar")  # it may have come from ``**``, which rounds otherwise
+        if name == "power" and isinstance(operands[0], np.generic) and not ndim_of(real(operands[1])):
+            self._recording.refuse("a power of a numpy scalar")  # it may have come from ``**``, which rounds differently
         result = self._apply(name, ufunc, *operands)
         return self._write(options["out"][0], result, options.get("where", True)) if options else result
 
@@ -127,7 +134,7 @@ class Symbol(Value):
         """Copy the result of an operation into an array, and return the symbol of that."""
         if not is_symbol(target):
             return self._write_to_plain(target, result, where)
-        if any(is_symbol(each) and rank_of(each._real) and each._mask is not target._mask for each in (result, where)):
+        if any(is_symbol(each) and ndim_of(each._real) and each._mask is not target._mask for each in (result, where)):
             self._recording.refuse("arrays with different masks")
         target._assign(result, where)
         self._compute(np.copyto, target, result, where=where)
@@ -154,11 +161,12 @@ class Symbol(Value):
             return self._apply(name, function, *arguments)
         if name == "copy" and len(arguments) == 1:
             return self._new(self._terms, self._compute(function, self), self._mask)
-        if name in FILLED and arguments and rank_of(self._real):
+        if name in FILLED and arguments and ndim_of(self._real):
             return self._filled(function, arguments, options)
         return self._rewritten(name, function, arguments, options)
 
     def _filled(self, function: Any, arguments: Any, options: Any) -> Any:
+        """Return the symbol of ``np.zeros_like(self)``, or of another function in ``FILLED``."""
         filled = self._compute(np.zeros_like if function is np.empty_like else function, *arguments, **options)
         if function is np.full_like:
             fill = arguments[1] if len(arguments) > 1 else options["fill_value"]
@@ -168,13 +176,12 @@ class Symbol(Value):
             self._recording.refuse(f"np.{function.__name__} with another shape or type")
             return self._unknown(filled)
         symbol = self._new(self._terms, filled, self._mask)
-        symbol[:] = fill if is_symbol(fill) or rank_of(fill) else filled.dtype.type(fill)
+        symbol[:] = fill if is_symbol(fill) or ndim_of(fill) else filled.dtype.type(fill)
         return symbol
 
     def _rewritten(self, name: str, function: Any, arguments: Any, options: Any) -> Any:
         """Return a function's result from simpler operations, if those give the same."""
-        axes = [*arguments[1:], *options.values()] if options.keys() <= {"axis"} else []
-        if name in REDUCTIONS and rank_of(self._real) == 2 and len(axes) == 1 and type(axes[0]) is int and axes[0] in (1, -1):
+        if name in REDUCTIONS and ndim_of(self._real) == 2 and _has_only_column_axis(arguments[1:], options):
             columns = [self._new([term], column.copy(), self._mask) for term, column in zip(self._terms, self._real.T)]
             rewrite = partial(REDUCTIONS[name], columns)
         elif name in REWRITES and "out" not in options:
@@ -192,8 +199,8 @@ class Symbol(Value):
         """Return the result of a function that cannot be recorded."""
         recording = self._recording
         for position, each in enumerate(arguments[:2]):
-            is_array = is_symbol(each) and (not position or name in ("dot", "matmul", "inner"))
-            if is_array and mixes_nodes(name, each._real, arguments[1:], options):
+            is_operand = position == 0 or name in ("dot", "matmul", "inner")
+            if is_operand and is_symbol(each) and mixes_nodes(name, each._real, arguments[1:], options):
                 recording.note_comparison(name)
         recording.refuse(name)
         result = self._compute(function, *arguments, **options)
@@ -205,6 +212,12 @@ class Symbol(Value):
 
 def _takes_all(index: Any) -> bool:
     return index is Ellipsis or (type(index) is slice and index == ALL)
+
+
+def _has_only_column_axis(arguments: Any, options: Any) -> bool:
+    """Return whether the only further argument of a matrix's reduction is the axis of its columns."""
+    given = [*arguments, *options.values()]
+    return options.keys() <= {"axis"} and len(given) == 1 and type(given[0]) is int and given[0] in (1, -1)
 
 
 def _result_or_none(function: Callable[[], Any]) -> Any:
@@ -221,6 +234,7 @@ def _is_same(one: Any, other: Any) -> bool:
 
 # ---- operators -------------------------------------------------------------------------------------------------------------------
 
+# The keys are the names of special methods, without their underscores.
 UNARY = {"neg": "negative", "pos": "positive", "abs": "absolute", "invert": "invert"}
 COMPARING = {"lt": "less", "le": "less_equal", "gt": "greater", "ge": "greater_equal", "eq": "equal", "ne": "not_equal"}
 ARITHMETIC = {
@@ -234,10 +248,10 @@ ESCAPES: dict[str, Callable[..., Any]] = {
 }  # fmt: skip
 
 
-def _binary(short: str, name: str, symbol: Symbol, left: Any, right: Any) -> Any:
+def _binary(dunder: str, name: str, symbol: Symbol, left: Any, right: Any) -> Any:
     """Apply the operator ``__short__``, whose ufunc is ``name``. One of the two operands is ``symbol``."""
-    function = getattr(operator, f"__{short}__")
-    if short != "pow":
+    function = getattr(operator, f"__{dunder}__")
+    if dunder != "pow":
         return symbol._apply(name, function, left, right)
     is_array = type(real(left)) is np.ndarray
     if is_array and type(right) in (int, float) and right in POWERS:
@@ -245,27 +259,27 @@ def _binary(short: str, name: str, symbol: Symbol, left: Any, right: Any) -> Any
     return symbol._apply(name if is_array or type(real(right)) is np.ndarray else "pow", function, left, right)
 
 
-def _in_place(short: str, name: str, symbol: Symbol, other: Any) -> Any:
-    result = _binary(short, name, symbol, symbol, other)
+def _in_place(dunder: str, name: str, symbol: Symbol, other: Any) -> Any:
+    result = _binary(dunder, name, symbol, symbol, other)
     return symbol._write(symbol, result) if type(symbol._real) is np.ndarray else result
 
 
 def _add_operators() -> None:
     methods: dict[str, Callable[..., Any]] = {}
-    for short, name in UNARY.items():
-        methods[short] = lambda self, short=short, name=name: self._apply(name, getattr(operator, short), self)
-    for short, name in (COMPARING | ARITHMETIC).items():
-        methods[short] = lambda self, other, short=short, name=name: _binary(short, name, self, self, other)
-    for short, name in ARITHMETIC.items():
-        methods[f"r{short}"] = lambda self, other, short=short, name=name: _binary(short, name, self, other, self)
-        methods[f"i{short}"] = lambda self, other, short=short, name=name: _in_place(short, name, self, other)
-    for short, function in ESCAPES.items():
-        cause = CONVERSION if short == "array" else f"{short}()"
-        methods[short] = lambda self, *rest, _to=function, _cause=cause, **options: _to(self._escape(_cause), *rest, **options)
+    for dunder, name in UNARY.items():
+        methods[dunder] = lambda self, dunder=dunder, name=name: self._apply(name, getattr(operator, dunder), self)
+    for dunder, name in (COMPARING | ARITHMETIC).items():
+        methods[dunder] = lambda self, other, dunder=dunder, name=name: _binary(dunder, name, self, self, other)
+    for dunder, name in ARITHMETIC.items():
+        methods[f"r{dunder}"] = lambda self, other, dunder=dunder, name=name: _binary(dunder, name, self, other, self)
+        methods[f"i{dunder}"] = lambda self, other, dunder=dunder, name=name: _in_place(dunder, name, self, other)
+    for dunder, function in ESCAPES.items():
+        cause = CONVERSION if dunder == "array" else f"{dunder}()"
+        methods[dunder] = lambda self, *rest, _to=function, _cause=cause, **options: _to(self._escape(_cause), *rest, **options)
     methods["matmul"] = lambda self, other: np.matmul(self, other)  # noqa: PLW0108 - a ufunc does not bind ``self``
     methods["rmatmul"] = lambda self, other: np.matmul(other, self)
-    for short, method in methods.items():
-        setattr(Symbol, f"__{short}__", method)
+    for dunder, method in methods.items():
+        setattr(Symbol, f"__{dunder}__", method)
 
 
 _add_operators()

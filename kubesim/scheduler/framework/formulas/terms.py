@@ -17,15 +17,15 @@ class Term:
     """An input, or an operation on other terms.
 
     Attributes:
-        name: "constant", "request" or one of ``NODE_INPUTS``; or one of ``OWN_OPERATIONS``, "where", "pow" for C's function, "spread"
-            to give each node a scalar, or the name of another ufunc.
+        name: For an input, "constant", "request" or one of ``NODE_INPUTS``. For an operation, the name of a ufunc, or one of three others:
+            "where"; "pow", which is Python's ``**`` on floats; and "spread", which repeats a scalar for each node.
         detail: An input's value, resource or ``Field``.
         is_scalar: Whether it depends only on the Pod.
-        size_max: A bound of its absolute value that needs no knowledge of the inputs.
+        magnitude_max: A bound of its absolute value that needs no knowledge of the inputs.
         has_unsure_zero: Whether numpy may give a zero another sign. Its ``maximum(0.0, -0.0)`` depends on the processor.
     """
 
-    __slots__ = ("arguments", "detail", "has_unsure_zero", "is_scalar", "name", "size_max")
+    __slots__ = ("arguments", "detail", "has_unsure_zero", "is_scalar", "name", "magnitude_max")
 
     def __init__(self, name: str, arguments: tuple["Term", ...], detail: Any) -> None:
         self.name = name
@@ -36,7 +36,7 @@ class Term:
         for each in arguments:
             self.is_scalar &= each.is_scalar
             self.has_unsure_zero |= each.has_unsure_zero and name not in COMPARISONS
-        self.size_max: float = abs(detail) if name == "constant" else _size_max(name, arguments)
+        self.magnitude_max: float = abs(detail) if name == "constant" else _magnitude_max(name, arguments)
 
     @property
     def is_nonzero_constant(self) -> bool:
@@ -44,25 +44,25 @@ class Term:
         return self.name == "constant" and self.detail != 0
 
 
-def _size_max(name: str, arguments: tuple[Term, ...]) -> float:
+def _magnitude_max(name: str, arguments: tuple[Term, ...]) -> float:
     if name in COMPARISONS:
         return 1
     if name in ("add", "subtract"):
-        return arguments[0].size_max + arguments[1].size_max
+        return arguments[0].magnitude_max + arguments[1].magnitude_max
     if name == "multiply":
-        return arguments[0].size_max * arguments[1].size_max
+        return arguments[0].magnitude_max * arguments[1].magnitude_max
     if name in ("where", "minimum", "maximum", "negative", "absolute"):
-        return max(each.size_max for each in arguments)
+        return max(each.magnitude_max for each in arguments)
     return inf
 
 
 class Graph:
-    """Makes each term once, so that equal terms are identical."""
+    """Makes each term once, so that equal terms are identical. For example, ``graph("add", a, b)`` returns the term of ``a + b``."""
 
     def __init__(self) -> None:
         self.terms: dict[tuple[Any, ...], Term] = {}  # each after its arguments
-        self.false = self.constant(0)
-        self.true = self.constant(1)
+        self.false = self.zero = self.constant(0)
+        self.true = self.one = self.constant(1)
 
     def __call__(self, name: str, *arguments: Term, detail: Any = None) -> Term:
         """Return the term of an operation or of an input."""
@@ -77,15 +77,15 @@ class Graph:
         return self("constant", detail=float(value))
 
     def truth(self, term: Term) -> Term:
-        """Return whether a term is other than 0."""
-        return term if term.name in COMPARISONS else self("not_equal", term, self.false)
+        """Return the term of ``term != 0``."""
+        return term if term.name in COMPARISONS else self("not_equal", term, self.zero)
 
     def opposite(self, term: Term) -> Term:
-        """Return whether a term is 0."""
-        return self("equal", term, self.false)
+        """Return the term of ``term == 0``, which negates a boolean."""
+        return self("equal", term, self.zero)
 
     def either(self, *conditions: Term) -> Term:
-        """Return whether any of some booleans is true."""
+        """Return the term that is true where any of some booleans is."""
         if self.true in conditions:
             return self.true
         result = self.false

@@ -29,7 +29,7 @@ def is_symbol(value: Any) -> bool:
     return issubclass(type(value), Value)
 
 
-def rank_of(value: Any) -> int:
+def ndim_of(value: Any) -> int:
     """Return the number of dimensions of a real value."""
     return 0 if type(value) is float else np.ndim(value)
 
@@ -63,13 +63,13 @@ class Value:
         recording = self._recording
         if type(value) is not np.ndarray or not value.ndim or recording.is_over:
             return value
-        has_nodes = len(value) == recording.node_count or rank_of(self._real)
+        has_nodes = len(value) == recording.node_count or ndim_of(self._real)
         return self._new([recording.unknown], value) if has_nodes else value
 
     def _escape(self, cause: str) -> Any:
         """Return the real value, for a use that cannot be recorded."""
         self._recording.refuse(cause)
-        self._recording.has_leaked |= rank_of(self._real) > 0
+        self._recording.has_leaked |= ndim_of(self._real) > 0
         return self._real
 
     def _compute(self, function: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
@@ -89,10 +89,13 @@ class Value:
         result = self._compute(function, *operands)
         try:
             mask = self._common_mask(operands, result)
-            columns = [self._terms_of(each, result) for each in operands]
+            terms_by_operand = [self._terms_of(each, result) for each in operands]
             self._check_state()
             values = real(operands)
-            terms = [term_of(recording, name, list(map(Operand, terms, values)), result) for terms in zip(*columns)]
+            terms = []
+            for column_terms in zip(*terms_by_operand):
+                column_operands = list(map(Operand, column_terms, values))
+                terms.append(term_of(recording, name, column_operands, result))
             return self._new(terms, result, mask)
         except NotRecorded as error:
             recording.refuse(str(error))
@@ -101,17 +104,18 @@ class Value:
     def _assign(self, value: Any, where: Any) -> None:
         """Take the terms of ``value`` where a mask is true. The caller changes the real array."""
         try:
-            columns = [self._terms_of(each, self._real) for each in (where, value, self)]
+            terms_by_operand = [self._terms_of(each, self._real) for each in (where, value, self)]
             self._check_state()
             if self._is_shared:
                 raise NotRecorded("a change to an array that has a view")
             if not np.can_cast(np.result_type(real(value)), self._real.dtype):
                 raise NotRecorded("an assignment that cuts a number")
-            self._terms = [self._recording.graph.where(*terms) for terms in zip(*columns)]
+            self._terms = [self._recording.graph.where(*column_terms) for column_terms in zip(*terms_by_operand)]
         except NotRecorded as error:
             self._recording.refuse(str(error))
 
     def _check_state(self) -> None:
+        """Raise NotRecorded if no further operation can be recorded."""
         recording = self._recording
         if recording.refusal or recording.is_over:
             raise NotRecorded(recording.refusal)
@@ -122,8 +126,8 @@ class Value:
 
     def _common_mask(self, operands: Sequence[Any], result: Any) -> Term | None:
         """Return the mask through which all arrays among some operands were taken."""
-        arrays = [each for each in operands if rank_of(real(each))]
-        if any(is_symbol(each) and each._real.ndim < rank_of(result) for each in arrays):
+        arrays = [each for each in operands if ndim_of(real(each))]
+        if any(is_symbol(each) and each._real.ndim < ndim_of(result) for each in arrays):
             self._recording.note_comparison("a matrix with a column for each of them")
         masks = {each._mask if is_symbol(each) else None for each in arrays}
         if len(masks) > 1:
@@ -132,36 +136,42 @@ class Value:
 
     def _terms_of(self, operand: Any, result: Any) -> Sequence[Term]:
         """Return an operand's term for each column of a result."""
-        rank = rank_of(result)
+        ndim = ndim_of(result)
         if is_symbol(operand) and operand._recording is self._recording:
             terms = operand._terms
         else:
-            terms = [constant_of(self._recording, real(operand), rank)]
-        width = result.shape[1] if rank == 2 else 1
-        if rank > 2 or len(terms) not in (1, width):
+            terms = [constant_of(self._recording, real(operand), ndim)]
+        width = result.shape[1] if ndim == 2 else 1
+        if ndim > 2 or len(terms) not in (1, width):
             raise NotRecorded("a matrix")
         return terms if len(terms) == width else [terms[0]] * width
 
 
-def constant_of(recording: Recording, value: Any, rank: int) -> Term:
+def constant_of(recording: Recording, value: Any, ndim: int) -> Term:
     """Return the term of a number, or of an array of equal ones such as ``np.zeros(len(nodes))``. Raises NotRecorded.
 
-    The value is an operand of a result with ``rank`` dimensions.
+    The value is an operand of a result with ``ndim`` dimensions.
     """
     if type(value) is float:
         return recording.graph.constant(value)
-    items = np.asarray(value) if isinstance(value, PLAIN_TYPES) and not hasattr(value, "mask") else np.asarray(None)
+    is_plain = isinstance(value, PLAIN_TYPES) and not hasattr(value, "mask")  # a masked array is not
+    items = np.asarray(value if is_plain else None)  # None is refused below, by its type
     if items.ndim and recording.may_read_written_array():
         raise NotRecorded("a plain array after a write to one (use np.zeros_like)")
-    if items.ndim == rank and shows_positions(recording, items):
+    if items.ndim == ndim and shows_positions(recording, items):
         recording.note_comparison("their positions")
     if items.dtype.kind not in "biuf" or items.dtype.itemsize > 8 or not items.size:
         raise NotRecorded(f"an operand of the type {type(value).__name__}")
     first = items.flat[0].item()
-    if items.ndim and not ((items == first).all() and (np.signbit(items) == np.signbit(first)).all()):
+    if items.ndim and not _all_equal(items, first):
         raise NotRecorded("an array that does not come from the arguments")
     if items.ndim and len(items) not in (1, recording.node_count):
         raise NotRecorded("an array of another length")
     if isinstance(first, int) and float(first) != first:
         raise NotRecorded("an integer that no float can hold")
     return recording.graph.constant(first)
+
+
+def _all_equal(items: Any, number: float) -> bool:
+    """Return whether all items equal a number, also in the sign of a zero."""
+    return bool((items == number).all() and (np.signbit(items) == np.signbit(number)).all())
