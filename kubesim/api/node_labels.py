@@ -47,7 +47,8 @@ def is_for_kwok(node: Object) -> bool:
 def is_control_plane(node: Object) -> bool:
     """Whether a Node has a control plane or etcd role label, in any of the spellings that distributions use."""
     labels = labels_of(node)
-    return any(labels.get(role, "false") != "false" for role in CONTROL_PLANE_ROLES) or labels.get("kubernetes.io/role") == "master"
+    has_role_label = any(labels.get(role, "false") != "false" for role in CONTROL_PLANE_ROLES)
+    return has_role_label or labels.get("kubernetes.io/role") == "master"
 
 
 def is_zone_or_region_label(key: str) -> bool:
@@ -57,11 +58,13 @@ def is_zone_or_region_label(key: str) -> bool:
 
 def permanent_taints(node: Object) -> list[Object]:
     """Return a Node's taints, except temporary ones that mark a node condition, a shutdown or an agent that is starting."""
-    return [
-        {key: taint[key] for key in ("key", "value", "effect") if key in taint}
-        for taint in value_at(node, "spec.taints") or ()
-        if not taint["key"].startswith(TEMPORARY_TAINT_PREFIXES) and not taint["key"].endswith("not-ready")
-    ]
+    taints = value_at(node, "spec.taints") or ()
+    permanent = [taint for taint in taints if not _is_temporary(taint["key"])]
+    return [{field: taint[field] for field in ("key", "value", "effect") if field in taint} for taint in permanent]
+
+
+def _is_temporary(taint_key: str) -> bool:
+    return taint_key.startswith(TEMPORARY_TAINT_PREFIXES) or taint_key.endswith("not-ready")
 
 
 def finalizer_removal_patch(node: Object) -> Object | None:

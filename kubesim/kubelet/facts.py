@@ -422,10 +422,11 @@ class ParsedPodSpec:
         Scheduling fields are not compared: each Pod of a DaemonSet has its own affinity.
         """
         cached_spec = self.spec
+        # The Pods of one template share these lists, so a test of identity spares comparing their contents.
+        if spec.get("initContainers") is not cached_spec.get("initContainers") or spec.get("volumes") is not cached_spec.get("volumes"):
+            return False
         return (
-            spec.get("initContainers") is cached_spec.get("initContainers")
-            and spec.get("volumes") is cached_spec.get("volumes")
-            and spec.get("restartPolicy") == cached_spec.get("restartPolicy")
+            spec.get("restartPolicy") == cached_spec.get("restartPolicy")
             and spec.get("terminationGracePeriodSeconds") == cached_spec.get("terminationGracePeriodSeconds")
             and spec.get("activeDeadlineSeconds") == cached_spec.get("activeDeadlineSeconds")
             and spec.get("hostNetwork") == cached_spec.get("hostNetwork")

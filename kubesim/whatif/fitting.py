@@ -189,17 +189,20 @@ def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) ->
     """Fill the cluster, and return the counts."""
     units = filler.fill(templates, limit)
     copies = [copy for unit in units for copy in unit]
-    set_size = sum(each.replicas for each in templates) if len(templates) > 1 else 0
+    counts_sets = len(templates) > 1
+    set_size = sum(each.replicas for each in templates) if counts_sets else 0
+    surplus_copies = filler.copies[len(copies) :]
+    copy_count_by_node = Counter(sorted(node_of(copy.pod) for copy in copies))  # sorted, so that ties are in the order of the names
     return Capacity(
         fits=len(units),
-        unit="set" if len(templates) > 1 else "Pod",
+        unit="set" if counts_sets else "Pod",
         message=filler.message,
         runs_out=_reason_counts(filler.message),
         causes=filler.causes,
         stopped_at=filler.stopped_at,
-        nodes=dict(Counter(sorted(node_of(copy.pod) for copy in copies)).most_common()),
+        nodes=dict(copy_count_by_node.most_common()),
         workloads=dict(Counter(copy.workload for copy in copies)),
-        next_set=dict(Counter(copy.workload for copy in filler.copies[len(copies) :][:set_size])),
+        next_set=dict(Counter(copy.workload for copy in surplus_copies[:set_size])),
         preempted=list(map(key_of, filler.preempted())),
         fits_without_preemption=sum(not unit[-1].follows_preemption for unit in units),
     )

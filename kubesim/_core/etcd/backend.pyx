@@ -104,7 +104,7 @@ cdef class Backend:
             self.count_writes()
 
     cdef count_all(self):
-        """Start anew with the records up to the last compaction."""
+        """Start again with the records up to the last compaction."""
         cdef RevisionStore store = self.store
         cdef KeyValue record
         self.revision = self.compact_revision = max(store.compact_revision, 1)

@@ -312,7 +312,7 @@ cdef class Progress(Actor):
         """Set the number of Pods of the next attempt of a gang that has no Pods now. ``spare_pods`` are those beyond its nominal size."""
         cdef Unit *entry = &self.unit_P[unit]
         cdef Py_ssize_t pod
-        # A gang above its nominal size has returned its spare Pods and borrowed anew, so it goes on even if its size stays the same.
+        # A gang above its nominal size has returned its spare Pods and borrowed again, so it goes on even if its size stays the same.
         if size == entry.size and not spare_pods:
             return 0
         if not has_resized_jobs(self):

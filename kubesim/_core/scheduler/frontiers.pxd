@@ -22,7 +22,7 @@ cdef struct Frontier:  # it is followed in memory by its bounds, those with a fa
 cdef struct Subtree:  # what each node of a tree stores for this module. It starts as zeros
     Frontier *frontier  # NULL until it is built
     int32_t size        # the number of entries
-    int32_t miss_count  # the searches that have entered it in vain since it last changed
+    int32_t miss_count  # the searches that have entered it and found nothing, since it last changed
 
 
 @cython.final

@@ -7,8 +7,8 @@ So a subtree can also have a *frontier*: its Pareto-minimal requests, here (24, 
 that need at least as much. If no bound fits, no entry does. The size of a gang is one more amount. If there are too many bounds, similar
 ones are merged into their minimum, which still covers them.
 
-A frontier costs far more than a minimum. It is therefore built only for a large subtree that several searches have entered in vain, and
-dropped when that subtree changes. A short queue builds none. Frontiers never change what a search finds: the reference is the
+A frontier costs far more than a minimum. It is therefore built only for a large subtree in which several searches have found nothing,
+and dropped when that subtree changes. A short queue builds none. Frontiers never change what a search finds: the reference is the
 plain scan in tests/scheduler/test_backlog_frontiers.py.
 
 ``Backlog`` finds the Pods worth retrying for the scheduler, and ``Screen`` does so for the *array loop*, the compiled replay of a trace.

@@ -47,7 +47,7 @@ static const Kernels NAME(kernels) = {
     NAME(gather), NAME(highest_packed), NAME(rows_at_least_packed), NAME(highest_in_block),
 };
 
-/* The next instruction set defines these anew, and the names of the types must not reach the code that includes this file. */
+/* The next instruction set redefines these, and the names of the types must not reach the code that includes this file. */
 #undef vec
 #undef mask
 #undef fvec

@@ -30,7 +30,9 @@ def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchS
 def _faults(draw: st.DrawFn, targets: Targets, kinds: Names) -> Object:
     kind = draw(any_of(*kinds))
     row = ROWS[kind]
-    return {"kind": kind, "duration": draw(row.durations), **draw(row.parameters(targets))}
+    duration = draw(row.durations)
+    parameters = draw(row.parameters(targets))
+    return {"kind": kind, "duration": duration, **parameters}
 
 
 def targets_of(cluster: Cluster) -> Targets:
@@ -38,13 +40,15 @@ def targets_of(cluster: Cluster) -> Targets:
     nodes = tuple(cluster.parts.kubelets.nodes)
     hosts: Mapping[str, Host] = cluster.parts.hosts or {}
     provider = None if cluster.autoscaler is None else cluster.faults.target.provider()
+    pools = [pool for pool, _, _ in provider.offering_keys()] if provider else []
+    spot_nodes = provider.spot_nodes(pool="", zone="") if provider else ()
     return Targets(
         programs=tuple(cluster.supervisor.controllers),
         components=(*CONTROL_PLANE, "kubelet") if nodes else CONTROL_PLANE,
         nodes=nodes,
         pod_labels=_pod_labels(cluster),
-        pools=tuple(dict.fromkeys(pool for pool, _, _ in provider.offering_keys())) if provider else (),
-        spot_nodes=tuple(provider.spot_nodes(pool="", zone="")) if provider else (),
+        pools=tuple(dict.fromkeys(pools)),
+        spot_nodes=tuple(spot_nodes),
         hosts=tuple(hosts),
         members=tuple(name for name, host in hosts.items() if "etcd" in host.processes),
         placements=tuple((name, process) for name, host in hosts.items() for process in host.processes),

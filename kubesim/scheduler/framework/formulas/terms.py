@@ -25,7 +25,7 @@ class Term:
         has_unsure_zero: Whether numpy may give a zero another sign. Its ``maximum(0.0, -0.0)`` depends on the processor.
     """
 
-    __slots__ = ("arguments", "detail", "has_unsure_zero", "is_scalar", "name", "magnitude_max")
+    __slots__ = ("arguments", "detail", "has_unsure_zero", "is_scalar", "magnitude_max", "name")
 
     def __init__(self, name: str, arguments: tuple["Term", ...], detail: Any) -> None:
         self.name = name
