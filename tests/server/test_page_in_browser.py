@@ -162,7 +162,7 @@ def test_a_lost_quorum_is_named_and_a_write_is_then_not_confirmed(browser):
         assert re.match(r"etcd has lost its quorum.*no Pod is scheduled", texts(browser, "#outage")[0])
         before = page.state()["now"]
         click(browser, "#apply")
-        assert texts(browser, "#applied")[0].startswith("Not confirmed: it may still be stored")
+        assert texts(browser, "#applied")[0] == "Not confirmed, since the control plane was down. The change may still take effect."
         assert page.state()["now"] == before
         click(browser, "[aria-label='Restore master-1']")
         assert texts(browser, "#outage") == [""]
@@ -194,6 +194,35 @@ def test_a_search_finds_shown_names_in_any_case_and_pending_pods(browser):
         shown_name = until(browser, lambda: texts(browser, "#nodes .pod"))[0]
         until(browser, lambda: search(shown_name.upper()) == [shown_name])
         until(browser, lambda: search("Huge") == ["huge"])
+
+
+def test_a_search_names_the_found_pod_on_a_crowded_node(browser):
+    with Page(1) as page:
+        page.cluster.apply(builders.deployment("web", 12), builders.pod("needle"))
+        page.cluster.advance("1m")
+        browser.get(page.ui_url)
+        type_over(browser.find_element("css selector", "#search"), "needle")
+        until(browser, lambda: texts(browser, "#nodes .pod") == ["needle"])
+        assert texts(browser, "#nodes .note") == ["… and 12 more"]
+        type_over(browser.find_element("css selector", "#search"), "node-1")
+        until(browser, lambda: len(texts(browser, "#nodes .pod")) == 13)
+
+
+def test_a_header_with_an_outage_does_not_cover_the_selected_pods_name(browser):
+    box_of = "return document.querySelector(arguments[0]).getBoundingClientRect().toJSON()"
+    size = browser.get_window_size()
+    with Page(1, control_planes=3) as page:
+        page.cluster.apply(builders.deployment("web", 1))
+        page.cluster.advance("1m")
+        browser.get(page.ui_url)
+        click(browser, "[aria-label='Fail master-1']")
+        click(browser, "[aria-label='Fail master-2']")
+        browser.set_window_size(500, 700)
+        click(browser, "#nodes .pod")
+        until(browser, lambda: texts(browser, "#scores .chosen"))
+        header, name = (browser.execute_script(box_of, selector) for selector in ("header", "#pod-name"))
+        browser.set_window_size(size["width"], size["height"])
+        assert 0 <= name["top"] - header["bottom"] < 100
 
 
 def test_a_small_window_shows_the_result_and_a_reload_keeps_the_manifest_and_the_selection(browser):

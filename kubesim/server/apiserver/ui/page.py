@@ -124,7 +124,8 @@ class Page:
         except (ApiError, ValueError):
             if client.timeout_count == timeout_count:
                 raise
-            raise ApiError(504, "Timeout", f"Not confirmed: it may still be stored. {outage or 'No apiserver has answered.'}") from None
+            cause = "the control plane was down" if outage else "no apiserver answered"  # the text stays on the page after the outage
+            raise ApiError(504, "Timeout", f"Not confirmed, since {cause}. The change may still take effect.") from None
         finally:
             client.timeout_ns = REQUEST_TIMEOUT_NS
 

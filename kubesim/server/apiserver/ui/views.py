@@ -138,19 +138,21 @@ def node_page(census: Census, search: str, start: int) -> Object:
     if search:
         found = [node for node in found if any(_matches(each, search) for each in (node, *census.shown_on(node)))]
     start = max(0, min(start, len(found) - 1)) // NODES_PER_PAGE * NODES_PER_PAGE
-    items = [_node(node, census) for node in found[start : start + NODES_PER_PAGE]]
+    items = [_node(node, census, search) for node in found[start : start + NODES_PER_PAGE]]
     return {"items": items, "start": start, "found": len(found), "size": NODES_PER_PAGE}
 
 
-def _node(node: Object, census: Census) -> Object:
+def _node(node: Object, census: Census, search: str) -> Object:
+    """Return a node with its Pods. If a search has found the node only by some of its Pods, the others are just counted."""
     spec, pods = node.get("spec") or {}, census.shown_on(node)
+    found = pods if _matches(node, search) else [pod for pod in pods if _matches(pod, search)]
     return {
         "name": name_of(node),
         "ready": condition_is_true(node, "Ready"),
         "zone": node["metadata"].get("labels", {}).get("topology.kubernetes.io/zone", ""),
         "taints": [f"{taint['key'].removeprefix('node.kubernetes.io/')}:{taint['effect']}" for taint in spec.get("taints", ())],
         "allocation": _allocation(node, census.pods.get(name_of(node), [])),
-        "pods": [_pod(pod) for pod in pods[:NODE_PODS_MAX]],
+        "pods": [_pod(pod) for pod in found[:NODE_PODS_MAX]],
         "pod_count": len(pods),
     }
 

@@ -2,7 +2,7 @@
 
 const POLL_MS = 500;
 const IDLE_FACTOR = 4; // wait at least this many times as long as a poll took, so that the cluster gets most of the server's time
-const NAMED_PODS_MAX = 8; // a node with more Pods shows them as plain tiles
+const NAMED_PODS_MAX = 8; // a node that shows more Pods draws them as plain tiles
 const $ = (id) => document.getElementById(id);
 const count = (number) => number.toLocaleString("en");
 const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
@@ -241,7 +241,7 @@ function nodeCard(node) {
   const status = node.ready ? active && badge("off", "down") : badge("NotReady", "down");
   const title = [h("b", { class: "grow" }, node.name), faultButton(node.name, active, { fault: "fail-node", node: node.name })];
   const details = [node.zone, ...node.taints].filter(Boolean).join(", ");
-  const pods = node.pods.map((pod) => podButton(pod, node.pod_count <= NAMED_PODS_MAX));
+  const pods = node.pods.map((pod) => podButton(pod, node.pods.length <= NAMED_PODS_MAX));
   return h("div", { class: node.ready && !active ? "card" : "card down", "data-key": node.name },
     h("div", { class: "row" }, title), (status || details) && h("p", { class: "note" }, status, " ", details), Object.entries(node.allocation).map(meter),
     h("div", { class: "pods", "data-key": "pods" }, pods), more(node.pod_count, node.pods.length));
@@ -378,6 +378,12 @@ function ignoreSecondClick(event) {
   }
 }
 
+// The header stays on top of what is scrolled into view, and grows with a narrow window or a message.
+function measureHeader() {
+  document.body.style.setProperty("--header-height", `${document.querySelector("header").offsetHeight}px`);
+}
+
+new ResizeObserver(measureHeader).observe(document.querySelector("header"));
 document.addEventListener("click", ignoreSecondClick, { capture: true });
 $("manifest").value = sessionStorage.getItem("manifest") ?? $("manifest").value;
 $("manifest").oninput = () => sessionStorage.setItem("manifest", $("manifest").value);
