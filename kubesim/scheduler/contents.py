@@ -80,12 +80,14 @@ class EngineState:
                 raise ValueError(f"expected a Pod, not a {pod['kind']}; for a workload, make a Pod from its template")
             pod = self._copy_pod(pod)
             info = self.memo.info(pod)
-            if pod["spec"] is not self._checked_spec:
+            spec = pod["spec"]
+            if spec is not self._checked_spec:
                 if self._ignored_fields is not None:
                     self._ignored_fields.check(pod)
-                if needs_defaults(pod["spec"]):
+                if needs_defaults(spec):
                     info = self.memo.info(_with_defaults(pod))
-                self._checked_spec = info.obj["spec"]
+                else:
+                    self._checked_spec = spec
             check_countable(info)
         except MALFORMED as error:
             raise _refusal("pod", pod, error) from error

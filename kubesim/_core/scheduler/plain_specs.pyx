@@ -3,15 +3,19 @@
 The parts of a spec are not typed as ``dict``, because Cython would then refuse a subclass, such as those of a stored Pod.
 """
 
+cdef frozenset RESOURCE_FIELDS = frozenset({"requests", "limits"})
+
 
 def needs_defaults(spec):
     """Return whether the API's defaults may change what a Pod takes on a node, as they do for a limit without a request."""
     if field(spec, "hostNetwork") or field(spec, "resources"):
         return True
-    return lacks_request(field(spec, "containers") or ()) or lacks_request(field(spec, "initContainers") or ())
+    return lacks_request(field(spec, "containers")) or lacks_request(field(spec, "initContainers"))
 
 
-cdef bint lacks_request(containers) except -1:
+cdef inline bint lacks_request(containers) except -1:
+    if not containers:
+        return False
     for container in containers:
         resources = field(container, "resources")
         limits = resources and field(resources, "limits")
@@ -29,7 +33,8 @@ def is_plain(spec, set spec_fields not None, set container_fields not None):
     containers = field(spec, "containers")
     if not containers or not are_plain(containers, container_fields):
         return False
-    return are_plain(field(spec, "initContainers") or (), container_fields)
+    init_containers = field(spec, "initContainers")
+    return not init_containers or are_plain(init_containers, container_fields)
 
 
 cdef bint are_plain(containers, set fields) except -1:
@@ -37,7 +42,7 @@ cdef bint are_plain(containers, set fields) except -1:
         if not has_only(container, fields):
             return False
         resources = field(container, "resources")
-        if resources and not has_only(resources, ("requests", "limits")):
+        if resources and not has_only(resources, RESOURCE_FIELDS):
             return False
     return True
 
