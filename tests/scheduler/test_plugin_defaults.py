@@ -117,3 +117,4 @@ def test_a_subclass_can_turn_off_a_point_of_its_parent():
     only_score = type("OnlyScore", (both,), {"extends": frozenset({"score"})})
     child = type("Child", (only_score,), {"pre_score": lambda self, pod, rows: None})
     assert [each.extends for each in (both, only_score, child)] == [{"filter", "score"}, {"score"}, {"preScore", "score"}]
+    assert not SchedulingEngine(scheduler_plugins=[only_score]).warnings

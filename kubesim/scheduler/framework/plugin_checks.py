@@ -250,7 +250,8 @@ def never_called_warnings(plugin: type[Plugin]) -> Iterator[str]:
         # ``choices`` lists the valid names, and puts first the one that resembles the unknown name.
         yield f"`extends` has {point!r}; expected {choices(point, EXTENSION_POINTS)}"
     for method, (point,) in NUMPY_POINTS.items():
-        if point not in plugin.extends and has_own_method(plugin, method):  # only a ScalarPlugin can lack the point
+        # A numpy plugin lacks the point only if it has turned off that of its parent.
+        if issubclass(plugin, ScalarPlugin) and point not in plugin.extends and has_own_method(plugin, method):
             yield f"{method} is never called; define {method.removeprefix('pre_')}_node"
     if plugin.normalization is not Normalization.CUSTOM:
         for method in filter(partial(has_own_method, plugin), ("normalize", *GO_NORMALIZE_NAMES)):
