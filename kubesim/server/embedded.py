@@ -303,11 +303,11 @@ class Embedded:
         catches_up = cluster._catch_up.is_needed(is_met, catch_up)
         patience = real_duration_seconds("patience", patience)
         end_ns = cluster.kernel.now_ns + duration_ns("timeout", timeout)
-        if catches_up:
-            self.wait(self._let_controllers_react())
+        strict_timeout_ns = end_ns if catch_up is None else None
+        is_late = catches_up and self.wait(self._let_controllers_react(what, is_met, strict_timeout_ns))
         deadline = self._loop.time() + patience
         try:
-            is_reached = self.wait(self._wait_for(is_met, end_ns, deadline))
+            is_reached = not is_late and self.wait(self._wait_for(is_met, end_ns, deadline))
         except _WouldDeadlock:
             if isinstance(what, str):
                 raise
@@ -316,17 +316,33 @@ class Embedded:
             raise self.call(cluster._condition_error, what, timeout, catches_up, f" and {patience:g} s of patience")
         return self
 
-    async def _let_controllers_react(self) -> None:
-        """Run the steps of ``CatchUp``, and let the clients react to each watch event. In real time, the steps take real time."""
+    async def _let_controllers_react(self, what: str | Callable[[Any], bool], is_met: Callable[[], Any], timeout_ns: int | None) -> bool:
+        """Run the steps of ``CatchUp``, and let the clients react to each watch event. In real time, the steps take real time.
+
+        Return whether ``timeout_ns`` has passed meanwhile, with a false condition.
+        """
         cluster = self._cluster
         deadline = self._loop.time() + CATCH_UP_SECONDS_MAX
         if self._process.clock.is_watched():  # a client may be reacting to an event that it has got already
             await self._wait_for_idle_clients(deadline)
-        for step_end_ns in cluster._catch_up.steps(lambda: cluster.supervisor.is_idle):
+        is_late = False
+        for step_end_ns in cluster._catch_up.steps(lambda: cluster.supervisor.is_idle, timeout_ns):
             while cluster.kernel.now_ns < step_end_ns:
                 self._check_operators()
                 check_intact(cluster.kernel)
                 await self._run_next_event(step_end_ns, deadline)
+            if step_end_ns == timeout_ns:
+                is_late = not await self._evaluate(what, is_met)
+        return is_late
+
+    async def _evaluate(self, what: str | Callable[[Any], bool], is_met: Callable[[], Any]) -> Any:
+        """Evaluate a condition once: in the server's loop, or in another thread if it sends HTTP requests."""
+        try:
+            return is_met()
+        except _WouldDeadlock:
+            if isinstance(what, str):
+                raise
+            return await asyncio.to_thread(what, self.cluster)
 
     async def _run_next_event(self, end_ns: int, deadline: float) -> None:
         """Let the clock reach the next event, or ``end_ns`` if that is earlier. Once ``deadline`` has passed, take no real time."""

@@ -54,11 +54,12 @@ class CatchUp:
             return False
         return self._is_served or self._plane.kernel.now_ns < self._seen_by_ns
 
-    def steps(self, are_programs_idle: Callable[[], bool]) -> Iterator[int]:
+    def steps(self, are_programs_idle: Callable[[], bool], timeout_ns: int | None) -> Iterator[int]:
         """Yield the times up to which the wait must run the cluster, one after the other, until the controllers have reacted.
 
         ``are_programs_idle`` returns whether the user's own controllers and spawned functions have nothing to do. The wait's timeout
-        does not cut the steps short, or a short one would trust a stale status.
+        does not cut the steps short, or a short one would trust a stale status. But if they outlast the time ``timeout_ns``, that is
+        yielded too. The wait fails if its condition is false then, since a condition that becomes true later is too late.
         """
         plane = self._plane
         until_ns = plane.kernel.now_ns + self._duration_ns_max
@@ -66,7 +67,10 @@ class CatchUp:
             if plane.is_settled and are_programs_idle():  # the whole cluster is idle
                 return
             revision = plane.store.revision
-            yield min(plane.kernel.now_ns + self._reaction_ns, until_ns)
+            step_end_ns = min(plane.kernel.now_ns + self._reaction_ns, until_ns)
+            if timeout_ns is not None and plane.kernel.now_ns <= timeout_ns < step_end_ns:
+                yield timeout_ns
+            yield max(step_end_ns, plane.kernel.now_ns)  # on several hosts, the condition's own requests can take time
             # A step without a write ends the chain of reactions. Slower work, such as a container's start, is not awaited.
             was_written = plane.store.revision != revision
             if not was_written and are_programs_idle() and not self._has_busy_controller():

@@ -106,21 +106,26 @@ class Control:
         if until is None:
             await self._clock.advance(span_ns)
             return _json_response(self._time_fields())
-        elapsed_ns = await self._let_controllers_react(until, document.get("catch_up"))
-        is_reached = await self._clock.advance(max(span_ns - elapsed_ns, 0), until)
+        kernel = self._clock.driver.kernel
+        end_ns = kernel.now_ns + span_ns
+        is_late = await self._let_controllers_react(until, end_ns, document.get("catch_up"))
+        is_reached = not is_late and await self._clock.advance(max(end_ns - kernel.now_ns, 0), until)
         return _json_response(self._time_fields() | {"reached": is_reached})
 
-    async def _let_controllers_react(self, until: StateCondition, option: bool | None) -> int:
-        """Apply the rule of all waits, with the request's ``catch_up`` as ``option``. Return the virtual time that it has taken."""
+    async def _let_controllers_react(self, until: StateCondition, end_ns: int, option: bool | None) -> bool:
+        """Apply the rule of all waits, with the request's ``catch_up`` as ``option``. Return whether ``until`` has missed ``end_ns``."""
         if self._plane is None:
-            return 0
+            return False
         kernel = self._plane.kernel
-        start_ns = kernel.now_ns
+        strict_timeout_ns = end_ns if option is None else None
+        is_late = False
         catch_up = CatchUp(self._plane, is_served=True)
         if catch_up.is_needed(until, option):
-            for step_end_ns in catch_up.steps(self.are_programs_idle):
+            for step_end_ns in catch_up.steps(self.are_programs_idle, strict_timeout_ns):
                 await self._clock.advance(step_end_ns - kernel.now_ns)
-        return kernel.now_ns - start_ns
+                if step_end_ns == strict_timeout_ns:
+                    is_late = not until()
+        return is_late
 
     def _handle_faults(self, call: Call, number: int) -> Response:
         """Add, remove or list faults. ``number`` is the fault number in the path, or 0 if there is none."""

@@ -126,3 +126,44 @@ def test_writes_over_http_count_as_the_callers():
         lost = cluster.run_until("Deployment web available").list("Pod")[0]["metadata"]
         live.ok("DELETE", f"{CORE}/pods/{lost['name']}?gracePeriodSeconds=0")
         assert_replaced(cluster.run_until("Deployment web available"), lost)
+
+
+def has_a_pod(cluster):
+    return bool(cluster.list("Pod"))
+
+
+def wait_in_python(live, timeout):
+    live.cluster.run_until(has_a_pod, timeout)
+
+
+def wait_in_fixture(live, timeout):
+    live.wait_for(has_a_pod, timeout, patience="10ms")
+
+
+def wait_with_requests(live, timeout):
+    live.wait_for(lambda _: live.client.get(f"{CORE}/pods")["items"], timeout, patience="10ms")
+
+
+def wait_over_http(live, timeout):
+    if not live.client.post("/kubesim/advance", {"duration": timeout, "until": "Deployment web progressing"})["reached"]:
+        raise NotConverged("not reached", [])
+
+
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_a_condition_that_becomes_true_after_a_short_timeout_is_too_late(control_planes):
+    cluster = Cluster(nodes=1, control_planes=control_planes)
+    cluster.apply(builders.deployment("web", 1))
+    cluster.fork().run_until(has_a_pod, timeout="500ms")
+    cluster.fork().run_until(has_a_pod, timeout="100us", catch_up=True)
+    with pytest.raises(NotConverged, match="within 100µs"):
+        cluster.run_until(has_a_pod, timeout="100us")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("wait", [wait_in_python, wait_in_fixture, wait_with_requests, wait_over_http])
+def test_a_short_timeout_counts_in_a_served_cluster(wait):
+    with Live() as live:
+        live.cluster.apply(builders.deployment("web", 1))
+        with pytest.raises(NotConverged):
+            wait(live, "100us")
+        wait(live, "100us")  # it has become true meanwhile

@@ -216,13 +216,15 @@ def test_the_keyword_decides_in_every_kind_of_cluster(any_cluster, name, catch_u
     assert ending_of(any_cluster, condition, catch_up=catch_up) == ending
 
 
-@pytest.mark.parametrize(("catch_up", "observed"), [(False, 1), (True, 2), (None, 2)])
-def test_a_true_condition_is_called_once(catch_up, observed):
+@pytest.mark.parametrize(
+    ("catch_up", "timeout", "observed"), [(False, "0s", [1]), (True, "0s", [2]), (None, "1m", [2]), (None, "0s", [1, 2])]
+)
+def test_a_true_condition_is_called_once_and_at_a_short_timeout(catch_up, timeout, observed):
     seen = []
     cluster = with_three_replicas()
     roll_out()(cluster)
-    cluster.run_until(lambda each: not seen.append(web(each)["status"]["observedGeneration"]), timeout="0s", catch_up=catch_up)
-    assert seen == [observed]
+    cluster.run_until(lambda each: not seen.append(web(each)["status"]["observedGeneration"]), timeout=timeout, catch_up=catch_up)
+    assert seen == observed
 
 
 def test_a_scenario_of_a_search_may_pass_the_keyword():
