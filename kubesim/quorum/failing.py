@@ -142,7 +142,8 @@ class FaultMethods:
     def partition(self, *groups: HostLike | Iterable[HostLike], duration: Duration | None = None) -> int:
         """Let messages pass only within each group. This replaces any earlier partition.
 
-        The members that are not listed form one more group. Clients that are not listed reach all members.
+        The members that are not listed form one more group. Clients that are not listed reach all members. A spawned function that is
+        listed with a member, as in ``partition([member, process])``, stays connected to that member.
         """
         names = [[name_of(host) for host in _as_hosts(group)] for group in groups]
         earlier = [number for number, fault in self.faults.active().items() if fault.kind.name == "partition-members"]
