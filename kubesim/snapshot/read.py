@@ -1,17 +1,18 @@
 """``read_snapshot``: read a ``kubectl`` dump of a real cluster, or a file from ``Cluster.save``, into a ``Snapshot`` for simulation."""
 
+import io
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from pathlib import Path
+from pathlib import Path, PurePath
 from traceback import walk_tb
 
+from kubesim._base import compression
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.reading.documents import value_at
 from kubesim.api.reading.files import source_name
-from kubesim.api.reading.streams import InputReader
+from kubesim.api.reading.streams import InputError, InputReader
 from kubesim.snapshot import saved
-from kubesim.snapshot.archives import may_contain_objects, read_files
 from kubesim.snapshot.assumptions import complete
 from kubesim.snapshot.bundles import BundleReader, is_must_gather_pod_file
 from kubesim.snapshot.collecting import Collector
@@ -19,6 +20,8 @@ from kubesim.snapshot.coverage import check_namespaces
 from kubesim.snapshot.model import BYTES_MAX, DumpSource, Snapshot, SnapshotError
 from kubesim.snapshot.parsing import check_nesting, documents
 from kubesim.snapshot.versions import add_missing_groups, decide_release
+
+SUFFIXES = (".json", ".yaml", ".yml")
 
 
 def read_snapshot(
@@ -43,7 +46,7 @@ def read_snapshot(
     report_progress = progress or (lambda text: None)
     snapshot = Snapshot(", ".join(str(each) for each in sources if isinstance(each, str | Path)) or "<objects>")
     collector = Collector(snapshot)  # adds the objects of each parsed document to the snapshot
-    reader = InputReader(bytes_max, is_wanted=may_contain_objects, progress=report_progress, what="dump")  # for all files together
+    reader = InputReader(bytes_max, is_wanted=_may_contain_objects, progress=report_progress, what="dump")  # for all files together
     bundles = BundleReader()  # parses the files of a folder or archive, and skips those without Kubernetes objects
     with malformed_as_error(snapshot):
         for source in sources:
@@ -76,7 +79,7 @@ def _documents_of(source: DumpSource, reader: InputReader, bundles: BundleReader
         objects = dict(source) if isinstance(source, Mapping) else list(source)
         yield "<objects>", check_nesting(objects, "<objects>")
         return
-    for name, content in read_files(reader, source):
+    for name, content in _read_files(reader, source):
         if not content:  # what a redirection leaves when kubectl fails
             snapshot.warnings.append(f"{name} is empty")
         is_single_file = name == source_name(source)  # otherwise it is in a folder or archive, and may be skipped
@@ -109,3 +112,24 @@ def _guess_malformed_object(error: BaseException) -> str:
         if names := {f"{each['kind']} {key_of(each)}" for each in objects if value_at(each, "metadata.name")}:
             return names.pop() if len(names) == 1 else "an object"
     return "an object"
+
+
+def _read_files(reader: InputReader, path: str | Path) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and content of each file at ``path``, which may be compressed, a folder or an archive. Raises SnapshotError.
+
+    A plain file is named after ``path``. Files in a folder or archive have longer names, so the caller can tell them apart.
+    """
+    try:
+        for file in reader.read(path):
+            content = io.BytesIO()  # unlike joining the chunks, this does not hold the file twice
+            content.writelines(file.chunks)
+            yield file.name, content.getvalue()
+    except InputError as error:
+        raise SnapshotError(str(error)) from None
+    except compression.Unreadable as error:  # only the chunks of a file raise it
+        raise SnapshotError(f"{file.name}: {error}") from None
+
+
+def _may_contain_objects(path: PurePath) -> bool:
+    """Whether a file may contain objects, which logs do not."""
+    return compression.without_suffix(path.name).lower().endswith(SUFFIXES)

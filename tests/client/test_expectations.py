@@ -1,7 +1,7 @@
 """Expectations: a key waits until the caches show what was sent for it."""
 
+from kubesim._core.client.expectations import EXPECTATIONS_TIMEOUT_NS, Expectations
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.expectations import EXPECTATIONS_TIMEOUT_NS, Expectations
 from kubesim.client.informer import Informer
 from kubesim.types import Object
 

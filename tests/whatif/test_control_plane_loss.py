@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim import whatif
-from kubesim.whatif.quorum import stops_control_plane
+from kubesim.whatif.outages import stops_control_plane
 from tests.snapshot import objects
 from tests.whatif.dumps import ZONE, app, load, node, pod, spec
 from tests.whatif.small_clusters import running

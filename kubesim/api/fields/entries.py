@@ -1,8 +1,8 @@
 """Encode and decode ``metadata.managedFields``, and build upstream's conflict errors.
 
 A manager is identified by its name, operation and subresource, and for Update also by its apiVersion. The identifier is the JSON string
-that upstream sorts by. A ``Claim`` is the set of field paths that one manager owns. ``as_stored`` translates paths from the
-manager's apiVersion to the storage version, and ``as_served`` translates them back.
+that upstream sorts by. A ``Claim`` is the set of field paths that one manager owns. ``_as_stored`` translates paths from the
+manager's apiVersion to the storage version, and ``_as_served`` translates them back.
 
 Upstream: apimachinery/pkg/util/managedfields/internal/{managedfields,conflict,capmanagers}.go.
 """
@@ -16,15 +16,27 @@ import orjson
 from kubesim.api.errors import ApiError
 from kubesim.api.field import quote
 from kubesim.api.fields.ownership import Claim, Claims
-from kubesim.api.fields.paths import Path, from_fields, shown, to_fields
-from kubesim.api.fields.versions import as_served, as_stored
+from kubesim.api.fields.paths import Path, Paths, from_fields, shown, to_fields
 from kubesim.api.memo import IdentityMemo
+from kubesim.api.views import EVENT_FIELDS
 from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"
 UPDATE_MANAGERS_MAX = 10
 ANCIENT_MANAGER = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
 ENTRIES_MAX = 4096  # the size of the caches of encoded and decoded entries
+_SCALE_TARGET_PATH = ("f:spec", "f:scaleTargetRef")
+# An entry names its fields in the version that its manager used, but ownership is computed in the stored version. Of the built-in kinds,
+# that concerns Events and HorizontalPodAutoscalers.
+# apiVersion -> (path prefix in that version, path prefix in the stored version) pairs. "f:" marks a field name, as in FieldsV1.
+_PREFIXES: dict[str, list[tuple[Path, Path]]] = {
+    "events.k8s.io/v1": [((f"f:{served}",), (f"f:{stored}",)) for served, stored in EVENT_FIELDS.items()],
+    "autoscaling/v1": [
+        (("f:spec", "f:targetCPUUtilizationPercentage"), ("f:spec", "f:metrics")),
+        (("f:status", "f:currentCPUUtilizationPercentage"), ("f:status", "f:currentMetrics")),
+        *((_SCALE_TARGET_PATH, (*_SCALE_TARGET_PATH, f"f:{name}")) for name in ("apiVersion", "kind", "name")),  # one atomic field in v1
+    ],
+}
 
 
 class ManagedFields(NamedTuple):
@@ -65,7 +77,7 @@ def _decode_entry(entry: Object) -> tuple[str, Claim, str | None]:
     if entry.get("fieldsType") != "FieldsV1":
         raise ValueError("missing fieldsType in managed fields entry" if not entry.get("fieldsType") else "invalid fieldsType")
     version = entry["apiVersion"]
-    paths = as_stored(from_fields(entry.get("fieldsV1") or {}), version)
+    paths = _as_stored(from_fields(entry.get("fieldsV1") or {}), version)
     return _identity_of(entry), Claim(paths, version, entry["operation"] == APPLY), entry.get("time")
 
 
@@ -85,7 +97,7 @@ def encode(managed: ManagedFields) -> list[Object]:
 @lru_cache(ENTRIES_MAX)
 def _encode_entry(manager: str, claim: Claim, time: str | None) -> Object:
     """Return an entry, which objects share. Its decoded form is kept for their next write."""
-    parts, paths = orjson.loads(manager), as_served(claim.paths, claim.version)
+    parts, paths = orjson.loads(manager), _as_served(claim.paths, claim.version)
     entry: Object = {"manager": parts.get("manager", ""), "operation": parts["operation"], "apiVersion": claim.version}
     if time is not None:
         entry["time"] = time
@@ -151,3 +163,20 @@ def _describe_manager(manager: str) -> str:
     if parts.get("subresource"):
         text += f" with subresource {quote(parts['subresource'])}"
     return f"{text} using {parts['apiVersion']}" if parts["operation"] == UPDATE else text
+
+
+def _as_stored(paths: Paths, version: str) -> Paths:
+    """Translate paths from the apiVersion ``version`` to the stored version."""
+    return _replace_prefixes(paths, _PREFIXES[version]) if version in _PREFIXES else paths
+
+
+def _as_served(paths: Paths, version: str) -> Paths:
+    """The inverse of ``_as_stored``."""
+    return _replace_prefixes(paths, [(stored, served) for served, stored in _PREFIXES[version]]) if version in _PREFIXES else paths
+
+
+def _replace_prefixes(paths: Paths, prefixes: list[tuple[Path, Path]]) -> Paths:
+    found: list[Path] = []
+    for path in paths:
+        found += [(*new, *path[len(old) :]) for old, new in prefixes if path[: len(old)] == old] or [path]
+    return frozenset(found)

@@ -3,7 +3,7 @@
 The controller manager creates one ``Worker`` per controller. A controller's *mappers* are functions that turn a change of an object into
 the keys to reconcile. A reconcile returns *actions*, such as API requests, which its ``ReconcileLoop`` executes. A key is not reconciled
 again until the informer caches show the writes of its last reconcile. These pending writes are the key's *expectations*
-(``client/expectations.py``).
+(``_core/client/expectations.pyx``).
 """
 
 from __future__ import annotations  # avoids evaluating and storing annotations for every closure
@@ -14,10 +14,10 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kubesim._core.apiserver.delivery import KeyHandler
+from kubesim._core.client.expectations import Expectations
 from kubesim._core.controllers.reconciles import ReconcileLoop
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
-from kubesim.client.expectations import Expectations
 from kubesim.client.informer import ADDED, DELETED, Informer, triggered_by
 from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.manager.contract import Attempt, Controller, ControllerBase, Mapper, RecordEvent, Requeue

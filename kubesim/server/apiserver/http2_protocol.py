@@ -8,12 +8,12 @@ The requests of a connection start a few at a time. One that stays open, such as
 
 import asyncio
 import traceback
-from collections.abc import MutableMapping
+from collections import deque
+from collections.abc import Callable, MutableMapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
-from kubesim.server.apiserver.pacing import Pacer
 from kubesim.server.apiserver.responses import TEXT, Receive, Send
 from kubesim.server.http import hpack, http2
 
@@ -25,6 +25,35 @@ HEAD_BYTES_MAX = 1 << 20  # request line and headers, as in Go's net/http
 HEAD_TOO_LARGE_TEXT = b"431 Request Header Fields Too Large: limit is %d bytes" % HEAD_BYTES_MAX
 CONNECTION_HEADERS = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"))  # HTTP/2 forbids them
 Message = MutableMapping[str, Any]
+CALLS_PER_ITERATION = 8
+
+
+class Pacer:
+    """Calls functions in order, and only a few in each iteration of the event loop, which reads all sockets in between.
+
+    So one connection's burst of requests does not shut out the other connections.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._waiting: deque[Callable[[], object]] = deque()
+        self._call_count = 0  # in this iteration
+
+    def submit(self, function: Callable[[], object]) -> None:
+        """Call ``function`` now, or in a later iteration."""
+        self._waiting.append(function)
+        self._call_waiting()
+
+    def _call_waiting(self) -> None:
+        while self._waiting and self._call_count < CALLS_PER_ITERATION:
+            if not self._call_count:
+                self._loop.call_soon(self._on_next_iteration)
+            self._call_count += 1
+            self._waiting.popleft()()
+
+    def _on_next_iteration(self) -> None:
+        self._call_count = 0
+        self._call_waiting()
 
 
 class Http2Protocol(asyncio.Protocol):

@@ -1,5 +1,6 @@
 """Runs a command as an operator of a simulated cluster. It gets a kubeconfig for a loopback server, the ``Gateway``."""
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -16,7 +17,6 @@ from kubesim.hosting.external.program import ExternalProgram
 from kubesim.hosting.threads.clock import real_seconds
 from kubesim.hosting.threads.loop import SteppedLoop
 from kubesim.kernel.time import MILLISECOND
-from kubesim.server.programs.advice import hint_for
 from kubesim.server.programs.endpoint import Endpoint
 from kubesim.server.programs.gateway import Gateway, application
 from kubesim.server.programs.held_requests import HeldRequests
@@ -31,6 +31,24 @@ TEST_USER = "kubectl"  # the API user of the writes that the user's test makes
 NO_PINGS = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "0"}  # client-go's health check of a connection would stop the clock every 30 s
 START_STEP_NS = 100 * MILLISECOND
 STARTUP_SILENCE_SECONDS = 0.25  # a program counts as started after this long without a request of a new kind
+# What to tell the user if an operator has failed, and its output shows that it expects to run in a Pod.
+NO_POD_ADVICE = (
+    "It expects to run in a Pod. For the ServiceAccount's files and KUBERNETES_SERVICE_HOST, give it service_account= (serviceAccount in "
+    "a scenario file); the name kubernetes.default.svc is not resolved. Or let it read the file that KUBECONFIG names; if it takes that "
+    "file only as a flag, start it through a shell: "
+    "sh -c 'exec ./manager -kubeconfig \"$KUBECONFIG\"'"
+)
+ADVICE = {  # a regular expression for the operator's output -> what to do
+    r"unable to find leader election namespace": (
+        "Give it service_account= (serviceAccount in a scenario file), set LeaderElectionNamespace, or turn leader election off."
+    ),
+    r"(?:tls|server)\.(?:crt|key): no such file": (
+        "It finds no serving certificate. Put its webhook configurations into the scenario's setup, and if it has a fixed folder for "
+        "certificates, point that to $KUBESIM_CERT_DIR."
+    ),
+    r"kubernetes\.default|in-cluster config|KUBERNETES_SERVICE_HOST|Service host/port is not set|secrets/kubernetes\.io/": NO_POD_ADVICE,
+    r"lookup \S+\.svc\b": "It looks up a Service. Lead that name to a mock with services= (services in a scenario file).",
+}
 
 
 class CommandOperator(ExternalProgram):
@@ -99,7 +117,7 @@ class CommandOperator(ExternalProgram):
     def failure(self, what: str) -> Error:
         """Kill the program, and return the error to raise, with a hint if its last output shows a known cause."""
         error = super().failure(what)
-        return OperatorError(f"{error}{self.hints() or hint_for(self.last_error)}")
+        return OperatorError(f"{error}{self.hints() or _hint_for(self.last_error)}")
 
     def kill(self) -> None:
         self._note_stop()
@@ -163,3 +181,8 @@ class CommandOperator(ExternalProgram):
 
     def problems(self) -> list[Problem]:
         return [*super().problems(), *self.webhooks.problems()]
+
+
+def _hint_for(output: str) -> str:
+    """Return a line to append to a message, with the advice for the first known problem that ``output`` mentions; or ""."""
+    return next((f"\nhint: {advice}" for pattern, advice in ADVICE.items() if re.search(pattern, output)), "")

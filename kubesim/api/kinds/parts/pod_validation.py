@@ -22,7 +22,7 @@ from kubesim.api.kinds.parts.container_validation import app_armor_errors, conta
 from kubesim.api.kinds.parts.placement_validation import affinity_errors, scheduling_gate_errors, spread_errors, toleration_errors
 from kubesim.api.kinds.parts.resource_validation import pod_resources_errors, requirements_errors
 from kubesim.api.kinds.parts.system_validation import each_container, os_errors
-from kubesim.api.kinds.parts.volume_validation import volumes_errors
+from kubesim.api.kinds.parts.volume_sources import sources_errors
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
@@ -32,11 +32,17 @@ _SYSCTL = re.compile(r"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9
 _SYSCTL_MESSAGE = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$"
 SEARCHES_SIZE_MAX = 2048
 _DEADLINE_MESSAGE = "must be between 1 and 2147483647, inclusive"
+VOLUME_SOURCES = (  # in upstream's order: the first one set counts, and any other is forbidden
+    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
+    "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
+    "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",
+    "image",
+)  # fmt: skip
 
 
 def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[FieldError]:
     """Validate a defaulted Pod spec at ``path``, in upstream's order. ``is_pod`` is False for the spec of a template."""
-    errs, volumes = volumes_errors(spec["volumes"], f"{path}.volumes") if spec.get("volumes") else ([], {})
+    errs, volumes = _volumes_errors(spec["volumes"], f"{path}.volumes") if spec.get("volumes") else ([], {})
     if spec.get("resourceClaims"):
         errs += _claim_errors(spec["resourceClaims"], f"{path}.resourceClaims")
     errs += containers_errors(spec, path, volumes)
@@ -286,3 +292,23 @@ def pod_only_errors(spec: Object, path: str) -> list[FieldError]:
         if volume.get("image") is not None and not volume["image"].get("reference"):
             errs.append(field.required(f"{path}.volumes[{index}].image.reference"))
     return errs
+
+
+def _volumes_errors(volumes: Sequence[Object], path: str) -> tuple[list[FieldError], dict[str, Object]]:
+    """Return the errors of the volumes, and the valid volumes by name. The caller rejects mounts of any other volume.
+
+    Upstream: ValidateVolumes and validateVolumeSource.
+    """
+    errs: list[FieldError] = []
+    valid_volumes: dict[str, Object] = {}
+    for index, volume in enumerate(volumes):
+        at = f"{path}[{index}]"
+        name = volume.get("name", "")
+        volume_errs = sources_errors(volume, VOLUME_SOURCES, at) + required_syntax_errors(name, f"{at}.name", names.check_dns_label)
+        if name in valid_volumes:
+            volume_errs.append(field.duplicate(f"{at}.name", name))
+        if volume_errs:
+            errs += volume_errs
+        else:
+            valid_volumes[name] = volume
+    return errs, valid_volumes
