@@ -1,5 +1,7 @@
 """Node autoscalers: models of Cluster Autoscaler (``ca``) and Karpenter (``karpenter``) over one simulated cloud.
 
+A *row* is a node's index in the scheduler's node table, and the *kernel* is the simulation's event loop.
+
 An autoscaler has its own copy of the cluster's state. ``autoscaler/view.py:View`` is a scheduling engine that a watch keeps up to date, and
 a ``Trial`` moves Pods in it and undoes the moves. Making a decision has no side effects; ``Fleet`` acts through an ``Environment``, which
 is the apiserver or a direct replay. Timers fire on ticks of 100 ms, so both give the same run, and are set only when something changed or

@@ -1,8 +1,7 @@
 """Drain a node for an autoscaler: evict its Pods, retry the evictions that a PodDisruptionBudget refuses, and wait for the Pods to end.
 
-The ``Environment`` sends the evictions and Events, and its ``kernel`` is the simulation's event loop. ``Node`` and ``Pod`` are the
-autoscaler's records of those objects. ``pod.obj`` is a Pod's API object, ``pod.info`` the scheduler's record of it, and ``pod.facts`` its
-parsed spec.
+The ``Environment`` sends the evictions and Events. ``Node`` and ``Pod`` are the autoscaler's records of those objects. ``pod.obj`` is a
+Pod's API object, ``pod.info`` the scheduler's record of it, and ``pod.facts`` its parsed spec.
 """
 
 from collections.abc import Callable

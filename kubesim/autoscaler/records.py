@@ -1,7 +1,7 @@
 """The records that a node autoscaler (Cluster Autoscaler or Karpenter) keeps for each Pod and node.
 
-``Columns`` has per-node arrays for computations over all nodes. Their names end in ``_N``, and they are indexed by *row*, a node's index in
-the scheduler's node table. The base classes are compiled, and have the fields that hot loops read.
+``Columns`` has per-node arrays for computations over all nodes. Their names end in ``_N``, and they are indexed by row. The base classes
+are compiled, and have the fields that hot loops read.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,8 @@
 """``View`` is a node autoscaler's copy of the cluster, on which it tests where Pods would fit.
 
-It keeps the nodes and Pods in its own scheduling engine, in whose node table each node has a *row* number. Besides the real nodes, it has
-two kinds (*phases*) of node that do not exist: an UPCOMING node was launched and is not ready yet, and a PROBE represents a type of node
-that could be launched. On both, *placeholder* Pods reserve resources for the DaemonSet and static Pods that the node would run.
+It keeps the nodes and Pods in its own scheduling engine. Besides the real nodes, it has two kinds (*phases*) of node that do not exist: an
+UPCOMING node was launched and is not ready yet, and a PROBE represents a type of node that could be launched. On both, *placeholder* Pods
+reserve resources for the DaemonSet and static Pods that the node would run.
 
 The compiled base class tracks which Pod is on which node (``put_pod``, ``remove_pod``, ``_attach_pods`` and ``_detach_pods``).
 """

@@ -1,4 +1,4 @@
-"""``Cluster``: its configuration, the assembly of its components, and its methods.
+"""``Cluster``: its configuration, the assembly of its components, and its methods. Its *kernel* is the simulation's event loop.
 
 A cluster pays only for the resources that it uses. An informer is created when the first object of its resource appears. A controller that
 lists that resource in ``activated_by`` starts only then. Tables that are equal in all clusters are shared. Property tests build thousands

@@ -1,8 +1,8 @@
 """Run the user callbacks registered with ``Cluster.at``, ``Cluster.every`` and ``Cluster.watch``.
 
-When a callback is due, the kernel (the simulation's event loop) stops and the callback runs outside of it. A callback may therefore use the
-whole ``Cluster`` API, including calls that advance time. A watch only listens to the apiserver's writes and schedules no events, so it
-does not change the simulation's history.
+When a callback is due, the kernel stops and the callback runs outside of it. A callback may therefore use the whole ``Cluster`` API,
+including calls that advance time. A watch only listens to the apiserver's writes and schedules no events, so it does not change the
+simulation's history.
 """
 
 from collections import deque

@@ -1,8 +1,8 @@
 """The journal of the calls that changed a cluster, which ``Cluster.fork`` replays on a new cluster.
 
-Each call is recorded with the position of the kernel (the simulation's event loop): its count of dispatched events and its time. The
-``run_*`` calls are not recorded; the replay just advances the kernel to the position of the next call. Predicates and callbacks are
-therefore not run again, but the calls that they made are in the journal.
+Each call is recorded with the position of the kernel: its count of dispatched events and its time. The ``run_*`` calls are not recorded;
+the replay just advances the kernel to the position of the next call. Predicates and callbacks are therefore not run again, but the calls
+that they made are in the journal.
 """
 
 from collections.abc import Callable, Iterator, Mapping

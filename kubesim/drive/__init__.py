@@ -1,1 +1,1 @@
-"""Drivers, which run a simulation's event loop in virtual, stepped or real time."""
+"""Drivers, which run the *kernel*, a simulation's event loop, in virtual, stepped or real time."""

@@ -1,4 +1,4 @@
-"""Runs the simulation kernel (its event queue and virtual clock) inside an asyncio event loop, in real time or a multiple of it.
+"""Runs the kernel inside an asyncio event loop, in real time or a multiple of it.
 
 The asyncio loop is in control. Code that handles input, such as an HTTP request, calls ``wake()`` first, so that the kernel's time is
 current. Once per loop iteration, ``RealTimeDriver`` then runs the ``work`` callbacks, the kernel's due events and the ``flush`` callbacks,

@@ -1,7 +1,7 @@
 """Run a simulation on the caller's asyncio event loop, with the virtual clock paused until ``advance`` is called.
 
-The *kernel* is the simulation's own queue of timed events. Events that are due now run as soon as possible, and later ones only in
-``advance``. An hour's back-off thus takes no real time, and a test controls exactly how far the simulation has run.
+The kernel's events that are due now run as soon as possible, and later ones only in ``advance``. An hour's back-off thus takes no real
+time, and a test controls exactly how far the simulation has run.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 
 This package exports the types that ``kubesim.Store`` and the clients of ``kubesim.Quorum`` take and return. Each is imported on first use.
 
+A ``Store`` is a single etcd in this process, and a ``Quorum`` is a simulated etcd cluster.
+
 ``Store`` and a quorum's client share their methods. ``etcd/library/keyspace.py:Keyspace`` turns calls into the requests that the apiserver
 also uses, and only the execution of a request differs. ``Store`` overrides five methods with compiled ones, because a Python frame costs
 more than a read.

@@ -1,5 +1,7 @@
 """An etcd quorum to test against: simulated members, blocking clients, faults, and checks of what the clients saw.
 
+A *quorum* here is a whole simulated etcd cluster, and the *kernel* is the event loop that runs it in virtual time.
+
 Linearizability is proved from revisions, without a search. Each response names its revision, and that fixes the order.
 ``quorum/checks/history.py:History`` compares the responses with a reference state that executes the committed log, and the order with real
 time. That takes linear time for transactions and ranges too, and a violation is two or three operations. The general search is exponential

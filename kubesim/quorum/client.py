@@ -1,4 +1,4 @@
-"""The etcd client that ``Quorum.client`` returns. A ``Quorum`` is a simulated etcd cluster.
+"""The etcd client that ``Quorum.client`` returns.
 
 The client wraps the callback-based ``EtcdClient`` in calls that block while virtual time passes. Each call is recorded in the quorum's
 history, which ``Quorum.check`` verifies. A *spawned function* is user code that ``Quorum.spawn`` runs concurrently on a simulated host.

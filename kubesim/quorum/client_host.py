@@ -1,4 +1,4 @@
-"""A simulated host for the clients of a ``Quorum``, which is a simulated etcd cluster.
+"""A simulated host for the clients of a ``Quorum``.
 
 The host may also run a *spawned function*: user code that was started with ``Quorum.spawn``.
 

@@ -1,7 +1,7 @@
-"""The state that a ``Quorum``, a simulated etcd cluster, shares with its clients: the event loop, the members, the hosts and the faults.
+"""The state that a ``Quorum`` shares with its clients: the event loop, the members, the hosts and the faults.
 
-``standalone.py`` builds the environment for an etcd without Kubernetes. A ``Cluster`` uses a subclass to expose its own etcd as a quorum.
-A quorum is *served* when real etcd clients can connect to it (``Quorum.serve``). The *kernel* is the event loop that runs in virtual time.
+``standalone.py`` builds the environment for an etcd without Kubernetes. A ``Cluster`` uses a subclass to expose its own etcd as a quorum. A
+quorum is *served* when real etcd clients can connect to it (``Quorum.serve``).
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The methods that inject and end faults in a ``Quorum``, which is a simulated etcd cluster with its clients.
+"""The methods that inject and end faults in a ``Quorum``.
 
 Each method builds a fault of one of the kinds in ``kubesim.faults``, passes it to the fault injector, and returns the fault's number, which
 ``heal`` accepts. A fault lasts for ``duration``, or without one until it is healed.

@@ -1,4 +1,4 @@
-"""The methods of ``Quorum``, a simulated etcd cluster, that show and change its members.
+"""The methods of ``Quorum`` that show and change its members.
 
 ``_environment`` holds the cluster's components: its etcd members, their hosts and the event loop. ``@exclusive`` takes the lock that keeps
 another thread from running the simulation during the call.

@@ -1,4 +1,4 @@
-"""The methods of ``Quorum``, a simulated etcd cluster, that let real etcd clients connect to its members.
+"""The methods of ``Quorum`` that let real etcd clients connect to its members.
 
 The servers themselves are in ``kubesim.server.etcd.simulated``.
 """

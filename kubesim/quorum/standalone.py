@@ -1,4 +1,4 @@
-"""Build the network, the etcd members and the fault injector for a ``Quorum``, which is kubesim's simulated multi-member etcd cluster.
+"""Build the network, the etcd members and the fault injector for a ``Quorum``.
 
 This is used when the ``Quorum`` stands alone, and is not the etcd of a Kubernetes ``Cluster``.
 """

@@ -1,5 +1,7 @@
 """kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``).
 
+A *row* is a node's index in the node table (``NodeTable``), and the ``kernel`` of a scheduler is the simulation's event loop.
+
 A scheduling cycle is a few vector passes over an array of node scores. Real Pods rarely repeat, so a new Pod must be cheap. One C source is
 compiled for AVX2, for NEON and as portable code, with identical results. The numpy plugins are the reference, and also serve explanations
 and custom plugins. ``placement/__init__.py`` lists what each step caches.

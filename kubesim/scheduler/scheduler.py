@@ -1,7 +1,7 @@
 """kube-scheduler in a cluster: informers feed the ``SchedulingLoop``, whose outcomes become API requests, Events and Pod conditions.
 
 The base class owns the scheduling ``queue`` and the ``engine``, which has the cache, the plugins and the parsed Pod specs (``memo``).
-``kernel`` is the simulation's event loop, and ``link`` the API client.
+``link`` is the API client.
 
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """

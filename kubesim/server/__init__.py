@@ -6,6 +6,8 @@
 - ``programs`` and ``kopf``: the HTTP API for programs that run in virtual time, and the hosting of commands and kopf operators.
 - ``http`` and ``datadir``: the wire protocols and the on-disk storage that these servers use.
 
+The *kernel* is the simulation's event queue and virtual clock, and a *quorum* is a simulated etcd cluster.
+
 One event loop runs the apiserver and the kernel. The JSON of a stored object is encoded once for all lists and watches. The pytest fixture
 runs the same server in a thread, and sends every call to its loop.
 """

@@ -2,6 +2,8 @@
 
 pytest imports this package at every start, so a public name is imported when it is first used. Only the state machines and the
 strategies need hypothesis.
+
+A *quorum* is a simulated etcd cluster (``Quorum``), and the *kernel* is a simulation's event loop.
 """
 
 from kubesim._lazy import lazy_exports

@@ -4,7 +4,7 @@ The machine ends each example of hypothesis by waiting for the cluster to conver
 kopf retries at a fixed interval, so two hours can hold thousands of attempts. But a correct handler may wait that long, as for a backup.
 A wait is therefore shortened only while a failure is shrunk, and only for an error whose retries have already outlasted a whole wait.
 
-The cluster's ``kernel`` is its event loop, and its ``supervisor`` runs the user's operators.
+The cluster's ``supervisor`` runs the user's operators.
 """
 
 from collections.abc import Iterator

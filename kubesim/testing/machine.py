@@ -7,8 +7,8 @@ Each example of hypothesis has a new machine and a new cluster:
 3. ``heal`` ends the faults, and waits until the cluster has *converged*, which means that it has nothing left to do.
 4. ``check_converged`` checks the result.
 
-The base class chooses the rules and ends the example. While a failure is shrunk, it *postpones* the steps that have passed before, and
-runs them only if a new step follows. The cluster's ``supervisor`` runs the user's controllers, and its ``kernel`` is the event loop.
+The base class chooses the rules and ends the example. While a failure is shrunk, it *postpones* the steps that have passed before, and runs
+them only if a new step follows. The cluster's ``supervisor`` runs the user's controllers.
 """
 
 import warnings

@@ -1,7 +1,7 @@
 """``QuorumMachine``: a hypothesis state machine that tests etcd clients under faults.
 
-A ``Quorum`` is a simulated etcd cluster, and the clients are functions started on it with ``Quorum.spawn``. Faults are injected in random
-order, and then the cluster must recover and pass its checks. An "example" is one test case that hypothesis generates.
+The clients are functions started with ``Quorum.spawn``. Faults are injected in random order, and then the cluster must recover and pass its
+checks. An "example" is one test case that hypothesis generates.
 """
 
 import warnings

@@ -1,5 +1,4 @@
 # Declarations for gpu_fit.pyx, with which a node autoscaler checks whether a Pod's GPU request fits on a node.
-# A row is a node's index in the node table.
 cimport cython
 
 from kubesim._core.autoscaler.records cimport PodBase

@@ -1,6 +1,6 @@
 """Check whether a Pod's GPU request fits on a node, counting the Pods that a node autoscaler has tentatively moved there.
 
-An autoscaler makes such moves to find out whether it can remove a node. A row is a node's index in the scheduler's node table.
+An autoscaler makes such moves to find out whether it can remove a node.
 
 This gives the result of the ``GpuDevices`` filter without first applying those moves to the node table in full, which would be slow.
 tests/autoscaler/test_search.py compares it with that plugin.

@@ -1,7 +1,7 @@
 """Move Pods tentatively between nodes, so that an autoscaler can simulate adding or removing nodes. A typical use::
 
     mark = moves.mark()
-    moves.remove_pods(pods, row)                    # empty a node; a row is a node's index in the scheduler's node table
+    moves.remove_pods(pods, row)                    # empty a node
     stuck = moves.place_until_stuck(pods, search)   # a ``Search`` is an ordered set of rows to try
     moves.undo(mark)
 

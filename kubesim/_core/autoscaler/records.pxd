@@ -1,5 +1,5 @@
 # Declarations for records.pyx, the base classes of a node autoscaler's records of nodes and Pods.
-# A row is a node's index in the scheduler's node table. A *movable* Pod is one that would need another node if its node were removed.
+# A *movable* Pod is one that would need another node if its node were removed.
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.scheduler.placement cimport Demand

@@ -1,7 +1,4 @@
-"""Type stubs for records.pyx: the compiled base classes of a node autoscaler's records of nodes and Pods.
-
-A *row* is a node's index in the scheduler's node table.
-"""
+"""Type stubs for records.pyx: the compiled base classes of a node autoscaler's records of nodes and Pods."""
 
 from typing import Any
 

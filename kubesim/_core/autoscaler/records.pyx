@@ -1,7 +1,7 @@
 """The compiled base classes of a node autoscaler's records of nodes and Pods, and Cluster Autoscaler's node utilization.
 
 records.pxd documents the fields, and ``kubesim.autoscaler.records`` has the subclasses. A *movable* Pod is one that would need another node
-if its node were removed. A *row* is a node's index in the scheduler's node table, and its *phase* is its state, such as READY.
+if its node were removed. Its *phase* is its state, such as READY.
 
 Array suffixes give the dimensions: N rows, R resource columns. The reference implementation is in tests/autoscaler/test_search.py.
 """

@@ -7,9 +7,9 @@ To check a set of nodes, ``RemovalPrecheck``:
 3. tests whether the Pods that are left over fit together on one cheaper replacement node;
 4. undoes its changes.
 
-A *row* is a node's index in the scheduler's node table, and a ``Search`` is an ordered list of rows to try. A Pod's ``demand`` is its
-resource requests, and its ``mask`` marks the rows that its node selector, node affinity and tolerations allow. Array suffixes give the
-dimensions: N rows, K rows of a search, C choices for the replacement node, R resources.
+A ``Search`` is an ordered list of rows to try. A Pod's ``demand`` is its resource requests, and its ``mask`` marks the rows that its node
+selector, node affinity and tolerations allow. Array suffixes give the dimensions: N rows, K rows of a search, C choices for the replacement
+node, R resources.
 
 tests/autoscaler/test_survey.py compares the check with ``Consolidation.consolidate``.
 """

@@ -3,8 +3,8 @@
 A node is a *candidate* for removal once its Pods have not changed for its NodePool's consolidateAfter, unless Pods are about to be placed
 on it. Candidates are ranked so that expensive nodes whose Pods are cheap to disrupt come first.
 
-A *row* is a node's index in the node table. An array with the suffix ``_N`` has one entry per row, and one with ``_G`` one per NodePool.
-``columns`` has these arrays by row, as typed views (``price``) of numpy arrays (``price_N``):
+An array with the suffix ``_N`` has one entry per row, and one with ``_G`` one per NodePool. ``columns`` has these arrays by row, as typed
+views (``price``) of numpy arrays (``price_N``):
 
 - ``price``, and ``cost``, which is the summed disruption cost of the node's Pods;
 - ``group``: the index of the node's NodePool;

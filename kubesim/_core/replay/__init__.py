@@ -6,4 +6,5 @@ mode adds ``store``, ``watch`` and ``kubelets``, which stand in for those compon
 events.
 
 The *kernel* is the simulation's event loop. ``steps`` defines the events of these modules, and runs most of them without the kernel.
+A *row* is a node's index in the scheduler's node table.
 """

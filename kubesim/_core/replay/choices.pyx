@@ -1,8 +1,8 @@
 """Let user code choose each Pod's node in the array loop, the compiled replay of a trace.
 
-The replay pauses at a Pod, and offers a ``Decision``: the Pod's index, and which nodes are feasible. The user answers with a *row*, the
-index of a node, or with None to leave the choice to the scheduler. If ``feasible`` is [False, True], ``step(1)`` binds the Pod to the
-second node and runs to the next decision, whereas ``step(0)`` raises ValueError.
+The replay pauses at a Pod, and offers a ``Decision``: the Pod's index, and which nodes are feasible. The user answers with a node's row, or
+with None to leave the choice to the scheduler. If ``feasible`` is [False, True], ``step(1)`` binds the Pod to the second node and runs to
+the next decision, whereas ``step(0)`` raises ValueError.
 
 The reference implementation is ``studies/replay/decisions.py:DecisionLoop``, which has the same methods for all other replays.
 """

@@ -1,8 +1,7 @@
 """The events of a replay, called *steps*, and a shortcut that runs most of them without queuing them in the kernel.
 
-The *kernel* is the simulation's event loop. It keeps its events in a heap, ordered by time and then by priority. An *instant* is one value
-of the simulated clock. A ``Wakeup`` is a reusable event: ``set()`` schedules it for this instant unless it is pending already, and its
-``handle`` is 0 unless it is pending.
+The kernel keeps its events in a heap, ordered by time and then by priority. An *instant* is one value of the simulated clock. A ``Wakeup``
+is a reusable event: ``set()`` schedules it for this instant unless it is pending already, and its ``handle`` is 0 unless it is pending.
 
 One step often causes another in the same instant: a binding is sent to the watch, or an exit is reported. If the kernel has no other event
 in that instant, the new step would be its next event. ``Steps`` then skips the heap, and calls the new step when the current one has

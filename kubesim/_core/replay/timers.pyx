@@ -1,7 +1,6 @@
 """One timer for each of many integer keys. A replay uses them for the times at which its running jobs end.
 
-The timers are in a binary heap of their own. Only the earliest is an event of the *kernel*, the simulation's event loop, which keeps the
-kernel's heap small.
+The timers are in a binary heap of their own. Only the earliest is an event of the kernel, which keeps the kernel's heap small.
 
 Each timer gets a serial number, its *ticket*, and ``ticket_K`` has the ticket of each key's valid timer. Cancelling or moving a timer only
 changes that entry. The outdated timer stays in the heap, and is dropped when it reaches the top.

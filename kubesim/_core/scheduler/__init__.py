@@ -1,6 +1,6 @@
 """The compiled parts of the scheduler: its queue, its cache, and the filters and scores that run over all nodes.
 
-They work on the node table (``NodeTable``), which stores each node as one row of numpy arrays.
+They work on the node table (``NodeTable``), which stores each node as one row of numpy arrays. So a *row* is a node's index.
 
 A Pod pays only for the rules that concern it. Every real cluster has Services, affinity terms and cached images. If their mere existence
 turned a fast path off, no real cluster would use that path. So ``_core/scheduler/relations.pyx:RelationPlanner`` looks up the Services

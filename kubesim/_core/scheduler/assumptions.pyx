@@ -1,8 +1,8 @@
 """Assume a Pod on its chosen node and run the Reserve plugins, or undo both.
 
-To *assume* a Pod is to count it on the node in the scheduler's cache before its binding is written. The compiled and the Python
-scheduling cycle both use this module. A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. A *row* is
-a node's index in the scheduler's node table. Upstream: pkg/scheduler/schedule_one.go (assumeAndReserve, unreserveAndForget).
+To *assume* a Pod is to count it on the node in the scheduler's cache before its binding is written. The compiled and the Python scheduling
+cycle both use this module. A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. Upstream:
+pkg/scheduler/schedule_one.go (assumeAndReserve, unreserveAndForget).
 """
 
 cimport cython

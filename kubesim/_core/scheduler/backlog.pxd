@@ -2,7 +2,7 @@
 # a class is a group of Pods that are allowed on the same nodes, and a sequence is an ordered list of slots.
 # A class's mask marks those nodes. Its plane says which available resources count: the free ones, or also those that preemption frees.
 # A slot's copies are the number of such Pods that must fit at once, which exceeds 1 for a gang (Pods that start together).
-# A row is a node's index in the node table. The suffix of an array gives its shape: S slots, C classes, K changed rows, W resource columns.
+# The suffix of an array gives its shape: S slots, C classes, K changed rows, W resource columns.
 cimport cython
 from libc.stdint cimport int64_t
 

@@ -14,9 +14,8 @@ A class's *plane* says which resources its Pods can use: the free ones (FREE_PLA
 A class is *local* if its mask omits some filters, which then run during the search. A gang that is more than copies of one Pod has a slot
 in GANG_CLASS, for which its ``WaitingGang`` (gang_room.pyx) decides.
 
-A *row* is a node's index in the node table. Array suffixes give the shape: S slots, F fields, C classes, N rows, K changed rows, and
-W resource columns, of which the last two are GPUs and the number of Pods.
-The reference implementation is in tests/scheduler/test_backlog_search.py.
+Array suffixes give the shape: S slots, F fields, C classes, N rows, K changed rows, and W resource columns, of which the last two are GPUs
+and the number of Pods. The reference implementation is in tests/scheduler/test_backlog_search.py.
 """
 
 cimport cython

@@ -1,5 +1,5 @@
 # Declarations for counts.pyx, which counts Pods per node and per topology domain (such as a zone).
-# A row is a node's index in the scheduler's node table, and a *set* of rows has a bit for each (row_sets.h).
+# A *set* of rows has a bit for each (row_sets.h).
 # An array with the suffix _N has one item per row, and one with _V has one per value of a topology key, that is, per domain.
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 

@@ -1,6 +1,6 @@
 """Pod counts per node, and their sums per topology domain (such as a zone), for Pod affinity and topology spread.
 
-A *row* is a node's index in the scheduler's node table. For example, with four nodes in two zones::
+For example, with four nodes in two zones::
 
     row                    0  1  2  3
     Counts                 2  0  1  4    the matching Pods on each node

@@ -1,6 +1,6 @@
 """Type stubs for cycle.pyx, the compiled scheduling cycle, which chooses a node for a Pod or explains why none fits.
 
-A ``row`` is a node's index in the scheduler's node table. The .pyx file documents each class and method.
+The .pyx file documents each class and method.
 """
 
 import numpy as np

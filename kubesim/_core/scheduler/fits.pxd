@@ -1,6 +1,6 @@
 # Declarations for fits.pyx, which caches the result of the scheduler's filters and of preemption on every node. One ``NodeFits`` serves all
 # Pods with the same resource requests, priority, allowed nodes and limits. A verdict is the result for one node, as a bit set; 0 means
-# that the Pod fits. A row is a node's index in the node table, and an array that ends in ``_N`` has an item per row.
+# that the Pod fits. An array that ends in ``_N`` has an item per row.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t, uint64_t
 

@@ -1,6 +1,6 @@
 # Declarations for gpus.pyx, which tracks the free part of each GPU for the scheduler, so that several Pods can share a GPU.
 # A Pod requests whole GPUs or a share of one GPU. Its need is that request in thousandths of a GPU.
-# A row is a node's index in the node table. The suffix of an array's name gives its dimensions: N rows, G GPUs of the largest node.
+# The suffix of an array's name gives its dimensions: N rows, G GPUs of the largest node.
 cimport cython
 from libc.stdint cimport int64_t
 

@@ -5,9 +5,9 @@ the sum of its unused GPUs or, if it has none, the largest free part of a shared
 ``free_NG`` the free part of each GPU. Both arrays are updated when they are read, and only for changed rows.
 The reference implementation is ``GpuDevices.free_row``.
 
-A *row* is a node's index in the scheduler's node table. The suffix of an array's name gives its dimensions: N rows (as many as the table
-has capacity for), G GPUs of the largest node. A ``PodInfo`` is the scheduler's record of a Pod. Its ``facts`` are the parsed spec, a
-``Demand`` holds its resource requests, and its ``gpus`` are its assignment: (GPU indexes, thousandths of each), or None.
+The suffix of an array's name gives its dimensions: N rows (as many as the table has capacity for), G GPUs of the largest node. A
+``PodInfo`` is the scheduler's record of a Pod. Its ``facts`` are the parsed spec, a ``Demand`` holds its resource requests, and its
+``gpus`` are its assignment: (GPU indexes, thousandths of each), or None.
 """
 
 cimport cython

@@ -1,8 +1,8 @@
 # cython: wraparound=True, boundscheck=True, binding=False, embedsignature.format=clinic
 """The loop that calls a ``ScalarPlugin``'s ``filter_node`` or ``score_node`` once for each node, and the ``NodeView`` that it passes.
 
-Both are compiled, because in Python they would cost more than a typical plugin's own code. A *row* is a node's index in the scheduler's
-node table. The reference implementation is in tests/property/scheduler/plain_plugins.py.
+Both are compiled, because in Python they would cost more than a typical plugin's own code.
+The reference implementation is in tests/property/scheduler/plain_plugins.py.
 """
 
 # With ``binding=False`` the functions are built-ins, which Python calls faster. The format ``clinic`` gives those their signatures.

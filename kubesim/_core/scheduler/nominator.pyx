@@ -1,6 +1,6 @@
 """Track the nominated Pods. A Pod is nominated to a node when it has preempted Pods there and waits for them to terminate.
 
-A row is a node's index in the scheduler's node table. A ``PodInfo`` pairs a Pod with its parsed spec, ``facts``.
+A ``PodInfo`` pairs a Pod with its parsed spec, ``facts``.
 
 Upstream: pkg/scheduler/backend/queue/nominator.go.
 """

@@ -1,5 +1,5 @@
 # Declarations for reprieve.pyx, which selects the victims of a preemption: it removes all Pods of lower priority from a node, and then
-# spares as many as possible. A row is a node's index in the node table. An array named ``*_W`` has one entry per resource column.
+# spares as many as possible. An array named ``*_W`` has one entry per resource column.
 cimport cython
 from libc.stdint cimport int64_t
 

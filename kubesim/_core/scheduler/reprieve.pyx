@@ -7,8 +7,8 @@ Upstream: plugins/defaultpreemption/default_preemption.go (SelectVictimsOnNode).
 For example, a preemptor needs 4 of a node's 8 CPUs, which leaves 4 to spare. The Pods of lower priority request 3, 2 and 1 CPUs, in order
 of importance. The first is reprieved, the second no longer fits and becomes the victim, and the third is reprieved.
 
-A *row* is a node's index in the node table, and a ``Demand`` is a Pod's requests as (column, amount) pairs. Array suffixes give the
-dimensions: K rows, and W resource columns. The column at ``width - SLOTS_FROM_END`` counts *slots*, which is how many more Pods fit.
+A ``Demand`` is a Pod's requests as (column, amount) pairs. Array suffixes give the dimensions: K rows, and W resource columns. The column
+at ``width - SLOTS_FROM_END`` counts *slots*, which is how many more Pods fit.
 """
 
 cimport cython

@@ -1,7 +1,7 @@
 """A per-node cache of the Filter and Score results of scheduler plugins that are written in Python rather than compiled.
 
-A *row* is a node's index in the node table. An array with the suffix ``_N`` has a value for every row, and one with ``_K`` has a value for
-each row that was just computed. After a Pod is placed, only the rows that have changed are computed again.
+An array with the suffix ``_N`` has a value for every row, and one with ``_K`` has a value for each row that was just computed. After a Pod
+is placed, only the rows that have changed are computed again.
 
 Results are keyed by the plugin's *signature* of a Pod, which consists of the Pod's fields that the plugin reads. All Pods with one
 signature share an array. The plugin's ``Scope`` says what else a result depends on: the Node (``NODE``), the Node and its Pods (``ROW``),

@@ -1,7 +1,6 @@
 """Type stubs for scan.pyx, which filters and scores all nodes for one Pod and has the documentation.
 
-A row is a node's index in the node table. A ``Step`` is one filter or score plugin, and a ``Demand``
-is a Pod's resource requests. NO_ROW and UNDECIDED are returned instead of a row.
+A ``Step`` is one filter or score plugin, and a ``Demand`` is a Pod's resource requests. NO_ROW and UNDECIDED are returned instead of a row.
 """
 
 from collections.abc import Callable

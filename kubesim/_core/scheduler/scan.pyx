@@ -1,6 +1,6 @@
 """Filter and score all nodes for one Pod with vector operations, and select the best node.
 
-Each node is a *row* of the node table. A scheduling cycle has three stages, which ``Scan.choose`` runs in order. For example:
+A scheduling cycle has three stages, which ``Scan.choose`` runs in order. For example:
 
                                                 row 0     row 1      row 2    row 3
     1. start    check and score the resources   no room   171        151      121

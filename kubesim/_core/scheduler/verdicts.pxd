@@ -1,4 +1,4 @@
-# Declaration of ``Mask``: the nodes that the scheduler's filters allow for a Pod. A row is a node's index in the scheduler's node table.
+# Declaration of ``Mask``: the nodes that the scheduler's filters allow for a Pod.
 from libc.stdint cimport int64_t, uint8_t
 
 

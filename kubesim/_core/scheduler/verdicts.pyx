@@ -1,4 +1,4 @@
-"""Helpers for the results of the scheduler's filters. A *row* is a node's index in the node table, and ``_N`` arrays have an item per row.
+"""Helpers for the results of the scheduler's filters. ``_N`` arrays have an item per row.
 
 ``Mask`` gives compiled code access to the rows that a Pod is allowed on. ``record_rejections`` is the inner loop of the Python class
 ``Diagnosis``, which notes the first filter that rejects each row, and counts the rows per reason.

@@ -2,9 +2,9 @@
 
 ``view`` is the autoscaler's copy of the cluster state. Decisions are computed in a ``Trial``: tentative changes to that copy, which are
 undone afterwards. A *pool* is a configured type of machine, and has one node group per zone. A group's *offering* is the cloud's
-description of that machine in that zone, with its price and boot time. The ``fleet`` launches and removes the machines. The ``kernel`` is
-the simulation's event loop, and a ``stream`` is a random number generator: ``decision_stream`` makes one for a single decision, and
-``self.stream`` lasts for the whole run. Each node has a *row* number, and ``view.at`` maps a row to its node.
+description of that machine in that zone, with its price and boot time. The ``fleet`` launches and removes the machines. A ``stream`` is a
+random number generator: ``decision_stream`` makes one for a single decision, and ``self.stream`` lasts for the whole run. ``view.at`` maps
+a row to its node.
 
 Upstream: core/static_autoscaler.go.
 """

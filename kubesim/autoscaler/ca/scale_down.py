@@ -3,8 +3,8 @@
 1. ``eligible_rows`` finds the nodes whose utilization is at or below the threshold.
 2. ``RemovalSimulator`` tries to move their Pods to other nodes. A node is *unneeded* if all its Pods may be evicted and fit elsewhere.
 
-``view`` is the autoscaler's copy of the cluster, and a ``Trial`` makes tentative changes to it. A node is identified by its *row* in the
-node table, and ``view.at[row]`` is that node. An array whose name ends in ``_NR`` has a row per node and a column per resource.
+``view`` is the autoscaler's copy of the cluster, and a ``Trial`` makes tentative changes to it. ``view.at[row]`` is a row's node. An array
+whose name ends in ``_NR`` has a row per node and a column per resource.
 
 Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
 """

@@ -1,8 +1,8 @@
 """Cluster Autoscaler's scale-up decision: find the Pods that need a new node, and estimate what each node group could do for them.
 
-Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified; ``autoscaler.py`` launches the nodes. Nodes are
-identified by their *row* in the scheduler's node table, and arrays that end in ``_N`` have an entry per row. The ``View`` is that copy of
-the cluster, a ``Stream`` is a seeded random generator, and a group's ``offering`` is the kind of node that it launches.
+Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified; ``autoscaler.py`` launches the nodes. Arrays that
+end in ``_N`` have an entry per row. The ``View`` is that copy of the cluster, a ``Stream`` is a seeded random generator, and a group's
+``offering`` is the kind of node that it launches.
 
 Upstream: core/podlistprocessor, core/scaleup/orchestrator.
 """

@@ -6,9 +6,9 @@ Each loop has two steps:
    starts or keeps running. A node that is needed is not simulated again for a while.
 2. ``act`` drains and deletes the nodes whose timer has expired, and gives the other unneeded nodes a PreferNoSchedule taint.
 
-``view`` is the autoscaler's copy of the cluster, and ``fleet`` taints, drains and deletes machines. Each node has a *row* number, which
-indexes ``view.at`` and the ``_N`` arrays. A node is *empty* if it has no Pods to evict (``node.movable``). A *blocker* is a reason why
-a node cannot be drained, such as a PodDisruptionBudget. An *offering* is a pool's machines in one zone with one capacity type.
+``view`` is the autoscaler's copy of the cluster, and ``fleet`` taints, drains and deletes machines. A node's row indexes ``view.at`` and
+the ``_N`` arrays. A node is *empty* if it has no Pods to evict (``node.movable``). A *blocker* is a reason why a node cannot be drained,
+such as a PodDisruptionBudget. An *offering* is a pool's machines in one zone with one capacity type.
 
 Upstream: core/scaledown/{unneeded,budgets,actuation}.
 """

@@ -4,9 +4,9 @@
 2. ``provision`` simulates placing the batch. Each Pod goes to an existing node, or to a *claim*, a planned node (upstream's NodeClaim).
 3. ``launch`` starts each claim as its cheapest *offering*, which is an instance type in one zone with one capacity type.
 
-``view`` is the autoscaler's copy of the cluster, in which a node's *row* number indexes ``view.at`` and the ``_N`` arrays. ``fleet``
-launches and removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit. ``state.planned`` has the node that the last batch
-chose for each pending Pod. ``pod.node`` is None for a pending Pod, and is set for one that must move off a node that is being removed.
+``view`` is the autoscaler's copy of the cluster, in which a node's row indexes ``view.at`` and the ``_N`` arrays. ``fleet`` launches and
+removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit. ``state.planned`` has the node that the last batch chose for
+each pending Pod. ``pod.node`` is None for a pending Pod, and is set for one that must move off a node that is being removed.
 
 Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """

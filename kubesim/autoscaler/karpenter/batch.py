@@ -7,7 +7,7 @@ is launched here: only the ``Trial`` (tentative changes to the autoscaler's copy
 - A *choice* is a combination of instance type, zone and capacity type. A ``Catalogue`` lists the choices of one NodePool. A claim keeps
   every choice that suits all of its Pods, so each added Pod narrows them.
 - A *variant* is a Pod's scheduling requirements with some preferences dropped. ``Relaxations`` lists a Pod's variants, strictest first.
-- A *row* is a node's index in the scheduler's node table. Each choice also has a row, for a placeholder node that filters can run on.
+- Each choice has a row, as each node has, for a placeholder node that filters can run on.
 
 Arrays that end in ``_N`` have an entry per row, and those in ``_C`` one per choice. ``Flags`` is a boolean array, and ``open_N`` is true
 for the rows that a Pod may use. Upstream: provisioning/scheduling/scheduler.go.

@@ -3,8 +3,8 @@
 A *choice* is a combination of instance type, zone and capacity type, and a ``Catalogue`` lists the choices of one NodePool. A claim starts
 with many possible choices, and each Pod that is added rules some of them out.
 
-The scheduler's node table has a *row* per node and a *column* per resource, and ``pod.demand`` has a Pod's requests by column. An array
-whose name ends in ``_C`` has an element per choice, and one that ends in ``_N`` has an element per row.
+The scheduler's node table has a row per node and a *column* per resource, and ``pod.demand`` has a Pod's requests by column. An array whose
+name ends in ``_C`` has an element per choice, and one that ends in ``_N`` has an element per row.
 
 Upstream: provisioning/scheduling/nodeclaim.go.
 """

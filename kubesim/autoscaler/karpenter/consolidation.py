@@ -7,8 +7,8 @@ nodes plus at most one new node, which must be cheaper than the old ones. ``disr
 A NodePool's *catalogue* lists its *choices* (instance type, zone and capacity type), cheapest first. The new node is a ``Claim``, whose
 ``choices_C`` is a mask over those choices. ``catalogue.pool`` is the NodePool, whereas ``offering.pool`` is an instance type.
 
-``_N`` arrays have an entry per *row*, a node's index in the node table. ``group_N`` has the index of each node's NodePool. A ``KeepReason``
-says why a node stays, and its ``setting`` names what the user could change. A ``Batch`` is one run of Karpenter's scheduler.
+``_N`` arrays have an entry per row. ``group_N`` has the index of each node's NodePool. A ``KeepReason`` says why a node stays, and its
+``setting`` names what the user could change. A ``Batch`` is one run of Karpenter's scheduler.
 
 A *budget* is the number of a NodePool's nodes that may still be disrupted. Only ``view.budgets`` means PodDisruptionBudgets.
 

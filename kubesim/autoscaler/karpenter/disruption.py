@@ -8,8 +8,8 @@
 and drains nodes. A catalogue lists what one NodePool can launch. The ``_N`` arrays are indexed by ``node.row``: ``group_N`` has the index
 of the node's NodePool or -1, and ``removal_blocked_until_ns_N`` the time until which the node is protected from disruption.
 
-``kernel`` is the simulation's event loop. A *background* timer does not keep an otherwise idle simulation running. A *tick* is the time
-step to which the autoscalers round their timers.
+A *background* timer does not keep an otherwise idle simulation running. A *tick* is the time step to which the autoscalers round their
+timers.
 
 Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
 """

@@ -5,8 +5,8 @@ spread over zones with maxSkew 1 may count {a: 2, b: 1}, so that the next Pod mu
 ``constraints``, tests existing nodes or *claims* (planned nodes) against them, and reports the placement to ``add_to_row`` or
 ``add_to_claim``. This differs from kube-scheduler, so Karpenter can leave Pods pending or launch too many nodes.
 
-A ``Variant`` is a Pod's requirements after dropping some of its preferences. A *row* is a node's index in the scheduler's node table, and
-``_N`` arrays have an entry for each row that existed when the batch began.
+A ``Variant`` is a Pod's requirements after dropping some of its preferences. ``_N`` arrays have an entry for each row that existed when the
+batch began.
 
 Upstream: provisioning/scheduling/topology.go.
 """

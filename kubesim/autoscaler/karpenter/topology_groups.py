@@ -4,8 +4,8 @@ A *domain* is one value of a topology label, such as a zone or a hostname. A gro
 affinity term selects. From those counts it decides where the next Pod may go: on which existing nodes, and on which *claims* (NodeClaims,
 the nodes that Karpenter plans to launch). ``topology.py`` creates the groups.
 
-An array whose name ends in ``_N`` has one element for each node that existed when the batch of pending Pods began. A node's index is called
-its *row*. ``count_N`` is the number of selected Pods on each node, and ``is_counted_N`` is whether the Pods on that node count at all.
+An array whose name ends in ``_N`` has one element for each node that existed when the batch of pending Pods began. ``count_N`` is the
+number of selected Pods on each node, and ``is_counted_N`` is whether the Pods on that node count at all.
 
 Upstream: provisioning/scheduling/topologygroup.go.
 """

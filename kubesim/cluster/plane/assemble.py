@@ -1,4 +1,4 @@
-"""Build and start the components of a ``Cluster``: the kernel (the discrete-event loop), etcd, the apiserver, and then its clients.
+"""Build and start the components of a ``Cluster``: the kernel, etcd, the apiserver, and then its clients.
 
 This module also defines the default, single-process control plane; the multi-host one is in ``ha.py``. Each component has a separate API
 client, called a link, so that the audit hook, the trace and the timeline can name the author of every write.

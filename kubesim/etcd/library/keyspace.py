@@ -1,4 +1,4 @@
-"""The etcd methods for users, shared by ``Store`` (a single in-process etcd) and the client of a ``Quorum`` (a simulated etcd cluster).
+"""The etcd methods for users, shared by ``Store`` and the client of a ``Quorum``.
 
 Each method validates its arguments and builds a request (see ``etcd/requests.py``), which the subclass executes. The helpers
 ``key_range`` and ``key_or_range`` turn a key, two bounds or a prefix into etcd's (key, range_end).

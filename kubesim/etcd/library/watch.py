@@ -1,7 +1,4 @@
-"""The ``Watch`` that ``Store.watch`` and the clients of a ``Quorum`` return. Users poll it, wait on it, or iterate over it.
-
-A ``Store`` is a single in-memory etcd, and a ``Quorum`` is a simulated etcd cluster.
-"""
+"""The ``Watch`` that ``Store.watch`` and the clients of a ``Quorum`` return. Users poll it, wait on it, or iterate over it."""
 
 from collections import deque
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Records the operations of the clients of a simulated etcd cluster (a quorum), and checks that this history is linearizable.
+"""Records the operations of a quorum's clients, and checks that this history is linearizable.
 
 Deciding linearizability is NP-complete in general, but etcd's responses carry their revision, which gives the order. That leaves two
 checks, each in near-linear time:

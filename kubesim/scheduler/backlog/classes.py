@@ -5,8 +5,8 @@ byte per node that is not 0 (the node is *open*) if the node matches the selecto
 their requests only with the open nodes. This module creates the classes, and recomputes their masks when the cluster changes.
 The byte is the least room of the class's needs (needs.py), which matters to gangs.
 
-A mask may be too wide, which costs a needless attempt, but is never too narrow. A *row* is a node's index in the scheduler's node table.
-Arrays that end in ``_C`` have an entry per class, and those in ``_N`` one per row.
+A mask may be too wide, which costs a needless attempt, but is never too narrow. Arrays that end in ``_C`` have an entry per class, and
+those in ``_N`` one per row.
 """
 
 from collections.abc import Hashable

@@ -12,8 +12,8 @@ a useful one.
 A gang has one slot. If eight equal members fail because only five fit, the slot stands for eight copies of one Pod. If copies of one Pod do
 not explain the failure, the slot stands for all members (gangs.py).
 
-A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. ``facts.features`` has a bit for each
-feature that the Pod uses, such as DEVICES (resource claims), SPREAD (topology spread) and POD_TERMS (Pod affinity).
+``pod.facts`` is a Pod's parsed spec. ``facts.features`` has a bit for each feature that the Pod uses, such as DEVICES (resource claims),
+SPREAD (topology spread) and POD_TERMS (Pod affinity).
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator

@@ -7,7 +7,7 @@ A node is *open* if the Pod may fit there, and otherwise *closed*. ``TopologyFil
 2. If the Pod may preempt, reopen the nodes that pass without their *blockers*: the conflicting Pods of lower priority.
 3. Close the nodes where the Pod's anti-affinity conflicts with a nominated Pod.
 
-A row is a node's index in the scheduler's node table, and ``_N`` arrays have one entry per row. ``pod.facts`` is a Pod's parsed spec.
+``_N`` arrays have one entry per row. ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections.abc import Hashable

@@ -1,7 +1,7 @@
 """Why a Pod fits on no node: the first rejecting plugin and its reasons for each node, and upstream's one-line summary.
 
-A diagnosis is computed on demand, so nothing is kept for a Pod that was placed. A row is a node's index in the node table, and arrays with
-the suffix ``_N`` have one entry per row. A row's verdict is the pair (index of the rejecting filter, reason code).
+A diagnosis is computed on demand, so nothing is kept for a Pod that was placed. Arrays with the suffix ``_N`` have one entry per row. A
+row's verdict is the pair (index of the rejecting filter, reason code).
 
 Upstream: pkg/scheduler/framework/types.go (Diagnosis, FitError).
 """

@@ -2,7 +2,7 @@
 
 Calls go through a *transport*, which is a Python function or real HTTP (hosting/extender_http.py). placement/extended_placer.py decides
 when the filter and prioritize verbs are called, and preemption/extenders.py calls the preempt verb. An extender that binds writes to the
-apiserver itself. A *row* is a node's index in the scheduler's node table.
+apiserver itself.
 
 Upstream: pkg/scheduler/extender.go.
 """

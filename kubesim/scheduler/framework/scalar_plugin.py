@@ -1,7 +1,7 @@
 """``ScalarPlugin``: the base class for scheduler plugins in plain Python, which are called with one Pod and one node at a time.
 
-It adapts them to the vectorised ``Plugin`` interface. There, a node is a *row* (an index in the scheduler's node table), and a filter
-returns an integer code for each row: 0 if the Pod fits, and otherwise a number that stands for the reason.
+It adapts them to the vectorised ``Plugin`` interface. There, a node is a row, and a filter returns an integer code for each row: 0 if the
+Pod fits, and otherwise a number that stands for the reason.
 """
 
 from collections.abc import Hashable, Mapping

@@ -4,7 +4,7 @@ A Pod is bound immediately unless it must wait for its Permit plugins, or for th
 If any stage fails, Unreserve runs in reverse plugin order and the Pod is removed from the scheduler's cache.
 
 PreBind runs as a generator. It yields either an API ``Request``, and is resumed with the response, or an ``Until`` condition, and is
-resumed with whether that was met before its timeout. A ``row`` is a node's index in the scheduler's node table.
+resumed with whether that was met before its timeout.
 
 Upstream: pkg/scheduler/schedule_one.go (schedulingCycle, bindingCycle, handleBindingCycleError).
 """

@@ -1,8 +1,7 @@
 """Dry runs: place one Pod, or the Pods of a gang one after another, in a ``Trial`` that is always undone.
 
 A replay makes one to learn whether a job fits, and to let a policy or a batch queue choose nodes. This module decides which methods of a
-user's plugin run in it; docs/reference/calls.md describes that for users. A node is identified by its *row*, its index in the node table.
-An array with the suffix ``_N`` has one item per row.
+user's plugin run in it; docs/reference/calls.md describes that for users. An array with the suffix ``_N`` has one item per row.
 """
 
 from collections.abc import Sequence

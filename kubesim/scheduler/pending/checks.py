@@ -3,7 +3,7 @@
 Each check explains one of the scheduler's filter plugins. It asks the plugin which of the remaining nodes it rejects, removes those
 from ``RemainingNodes``, and records the cause there. A check is skipped if the Pod's scheduler profile lacks its plugin.
 
-A ``PodInfo`` is the scheduler's parsed Pod. The ``NodeTable`` has a *row* for each node, with its labels, resources and Pods.
+A ``PodInfo`` is the scheduler's parsed Pod. The ``NodeTable`` has a row for each node, with its labels, resources and Pods.
 """
 
 from collections.abc import Callable, Iterable

@@ -2,8 +2,8 @@
 
     It has a nodeSelector for pool=data; each of 5 nodes has pool=general.
 
-A ``Requirement`` is one expression, such as ``pool In [data]``. A ``Term`` is a tuple of requirements that must all hold, and a node
-must match one of several terms. ``rows`` are indices of nodes in the scheduler's node table.
+A ``Requirement`` is one expression, such as ``pool In [data]``. A ``Term`` is a tuple of requirements that must all hold, and a node must
+match one of several terms.
 
 ``RemainingNodes`` has the nodes that earlier checks have left. Its ``rule_out`` drops the rejected ones, and calls a function with their
 rows to word the cause. ``pod.facts`` is the parsed Pod spec.

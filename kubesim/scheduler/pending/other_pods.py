@@ -5,8 +5,8 @@ Each ``check_`` function gets the nodes that are still candidates, and the sched
 result has a code for each node, which is 0 if the node passes. ``nodes.rule_out`` drops the rejected nodes, and has an ``_explain_``
 function word the cause. If ``plugin.pre_filter`` returns no ``Prepared`` state, there is nothing to check.
 
-A *row* is a node's index in the node table. A *domain* is the set of nodes with one value of a topology key, such as one zone. An array
-with the suffix ``_N`` has an item for each row, and one with ``_V`` for each value of the key.
+A *domain* is the set of nodes with one value of a topology key, such as one zone. An array with the suffix ``_N`` has an item for each row,
+and one with ``_V`` for each value of the key.
 
 ``pod.facts`` is the parsed Pod spec. A *counter* has the number of matching Pods on each node, and its ``dense`` returns that as an
 array.

@@ -2,7 +2,7 @@
 
     It requests 2 cpu; node-1 has 1 free, of 4 allocatable, and its preemptionPolicy is Never.
 
-A *row* is a node's index in the node table, and ``pod.facts`` is the parsed Pod spec.
+``pod.facts`` is the parsed Pod spec.
 """
 
 from typing import NamedTuple

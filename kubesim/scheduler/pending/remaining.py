@@ -7,7 +7,6 @@ The search applies the Pod's requirements one at a time. With five nodes:
     37Gi of memory      3, 4        3, 4    (this cause *blocks* the Pod)
 
 A blocking cause removes no node, so that the later requirements are checked too, and the user learns all that must change.
-A *row* is a node's index in the scheduler's node table.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,8 @@
 The scheduler's plugin NodeResourcesFit decides which nodes are too full. Its ``filter`` returns a code for each node, in which a bit is
 set for each resource that is short. This module adds the figures and the words.
 
-A *row* is a node's index in the node table. An array with the suffix ``_N`` has an item for each row, and one with ``_NR`` also has a
-column for each resource. Amounts are millicores, bytes or counts.
+An array with the suffix ``_N`` has an item for each row, and one with ``_NR`` also has a column for each resource. Amounts are millicores,
+bytes or counts.
 
 ``RemainingNodes`` has the nodes that earlier checks have left. Its ``rule_out`` drops the rejected ones, and calls an ``_explain_``
 function with their rows. A cause ``is_contention`` if it can end when other Pods leave.

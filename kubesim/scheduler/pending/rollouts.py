@@ -1,7 +1,7 @@
 """Find out whether the new Pod of a rollout waits only for the room, the port, the volume or the node of an old Pod.
 
 That is a deadlock if no old Pod may stop first. But another strategy ends it only if *all* new Pods fit in place of the old ones. So the
-rest of the rollout is tried in the scheduler's node table, and undone. A *row* is a node's index in that table.
+rest of the rollout is tried in the scheduler's node table, and undone.
 """
 
 from contextlib import ExitStack

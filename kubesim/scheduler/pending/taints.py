@@ -5,7 +5,7 @@
 A cordon is treated as the taint ``node.kubernetes.io/unschedulable``. The ``filter`` of a scheduler plugin returns a
 code for each node, which is 0 if the node passes. ``nodes.rule_out`` drops the rejected nodes, and records the cause.
 
-A *row* is a node's index in the node table. A ``Taint`` is a tuple of key, value and effect.
+A ``Taint`` is a tuple of key, value and effect.
 """
 
 from collections import defaultdict

@@ -1,7 +1,7 @@
 """The hints for a claim that gets no volume, or whose volume the remaining nodes cannot reach.
 
 The spec of a claim is immutable, so a claim changes only by being *created again*. One with a ``volumeName`` binds no other volume, and no
-provisioner serves it. ``rows`` are indices in the scheduler's node table, and a *reach* is the node selector terms of a volume.
+provisioner serves it. A *reach* is the node selector terms of a volume.
 """
 
 from kubesim.api.meta import is_terminating, name_of, phase_of

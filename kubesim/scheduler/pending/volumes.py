@@ -7,8 +7,8 @@ Each ``check_`` function gets the nodes that are still candidates, and the sched
 if the node passes. ``nodes.rule_out`` drops the rejected nodes, and has an ``_explain_`` function word the cause. ``nodes.block``
 records a cause that holds for all nodes.
 
-A *row* is a node's index in the node table. The *reach* of a volume is the node selector terms of the nodes that can use it. That of a
-StorageClass selects the nodes for which it can provision volumes, and is empty if it has no provisioner.
+The *reach* of a volume is the node selector terms of the nodes that can use it. That of a StorageClass selects the nodes for which it can
+provision volumes, and is empty if it has no provisioner.
 
 ``plugin.objects`` has the API objects that the scheduler knows, such as claims and volumes. ``claims`` is a module of helpers, whereas
 ``Claims`` is the state of VolumeBinding's filter. ``plugin.pre_filter`` returns a ``Prepared`` state if the filter is to run.

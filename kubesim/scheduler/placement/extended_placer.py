@@ -4,8 +4,7 @@
 2. Each extender's filter verb gets the nodes that are left, and may keep any of them. With no node left, it is not called.
 3. If several nodes remain, the scores of each prioritize verb are added to those of the plugins.
 
-An extender may keep state, so none of its responses is reused. A *row* is a node's index in the node table. ``_N`` arrays have an item
-per row, and ``_F`` arrays one per feasible row.
+An extender may keep state, so none of its responses is reused. ``_N`` arrays have an item per row, and ``_F`` arrays one per feasible row.
 
 Upstream: pkg/scheduler/schedule_one.go (findNodesThatPassExtenders, evaluateNominatedNode, prioritizeNodes).
 """

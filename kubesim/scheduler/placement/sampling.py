@@ -3,8 +3,6 @@
 A search begins where the last one ended, in an order that alternates between zones, and stops when it has found enough feasible nodes.
 By default kubesim scores all nodes. With a KubeSchedulerConfiguration it uses that percentage, or upstream's adaptive one if none is set.
 
-A row is a node's index in the scheduler's node table.
-
 Upstream: pkg/scheduler/schedule_one.go (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 

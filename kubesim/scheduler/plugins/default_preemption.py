@@ -1,8 +1,8 @@
 """DefaultPreemption: when a Pod fits nowhere, find the node where evicting Pods of lower priority makes room with the least harm.
 
 A *dry run* removes lower-priority Pods from one node hypothetically, and checks whether the Pod would then fit. A node where it would is a
-*candidate*. A ``Diagnosis`` records why the filters rejected each node, and a *row* is a node's index in the scheduler's node table.
-``pod.facts`` is the Pod's parsed spec, and ``state`` is the state of its scheduling cycle, which is passed on to the dry runs.
+*candidate*. A ``Diagnosis`` records why the filters rejected each node. ``pod.facts`` is the Pod's parsed spec, and ``state`` is the state
+of its scheduling cycle, which is passed on to the dry runs.
 
 Upstream: plugins/defaultpreemption/default_preemption.go, framework/preemption/preemption.go.
 """

@@ -5,9 +5,9 @@ PreFilter finds the claims, and Filter tries to allocate those that have no devi
 class, such as one whose CEL expression fails, ends the cycle with an error.
 A Pod whose extended resources are served by devices gets one more claim, which PreBind creates (state/extended_resources.py).
 
-A row is a node's index in the node table. ``filter`` and ``score`` handle many rows at once from cached results, in arrays (``_K``) with
-one entry per requested row. ``filter_row`` and ``score_row`` compute the same for one row without a cache. A filter returns a reason code,
-which is 0 if the Pod fits. ``pod.facts`` is the parsed Pod spec.
+``filter`` and ``score`` handle many rows at once from cached results, in arrays (``_K``) with one entry per requested row. ``filter_row``
+and ``score_row`` compute the same for one row without a cache. A filter returns a reason code, which is 0 if the Pod fits. ``pod.facts`` is
+the parsed Pod spec.
 
 Upstream: plugins/dynamicresources/dynamicresources.go.
 """

@@ -5,7 +5,6 @@ A Pod stays out of the queue until its PodGroup and ``minCount`` of its Pods exi
 it.
 
 ``handle.gangs`` tracks the members of each PodGroup. ``pod.facts.group`` is the name of a Pod's PodGroup, from its parsed spec.
-A ``row`` is a node's index in the scheduler's node table.
 
 Upstream: plugins/gangscheduling/gangscheduling.go.
 """

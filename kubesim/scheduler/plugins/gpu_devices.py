@@ -4,8 +4,8 @@ Kubernetes has no such plugin. kubesim enables it to replay a recorded trace of 
 are thousandths of a GPU, and ``WHOLE`` is one full GPU. A Pod's request is a pair: (whole GPUs, thousandths of one shared GPU). Its
 *need* is the request as one number of thousandths, ``whole * WHOLE or milli``: the share counts only if no whole GPU is requested.
 
-The scheduler's node table has one *row* per node, and keeps the free amounts in arrays (``table.gpus``), which ``filter`` reads.
-``free_row`` and ``reserve`` compute the same in plain Python, as the reference for those arrays and for the Cython scheduling cycle.
+The scheduler's node table keeps the free amounts in arrays (``table.gpus``), which ``filter`` reads. ``free_row`` and ``reserve`` compute
+the same in plain Python, as the reference for those arrays and for the Cython scheduling cycle.
 
 Array suffixes give shapes: K requested rows, G GPUs of the largest node, N all rows, R resources. ``pod.facts`` is a Pod's parsed spec.
 """

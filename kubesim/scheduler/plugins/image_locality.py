@@ -2,8 +2,8 @@
 
 Each image counts with its size times the fraction of nodes that have it. The sum is clamped to a range and scaled to a score.
 
-A row is a node's index in the scheduler's node table, and ``image.rows`` is the set of nodes that have an image. The score is computed in
-three equivalent ways: ``score`` for many rows, ``score_row`` for one, and ``group_scores`` for the scheduler's Cython fast path.
+``image.rows`` is the set of nodes that have an image. The score is computed in three equivalent ways: ``score`` for many rows,
+``score_row`` for one, and ``group_scores`` for the scheduler's Cython fast path.
 
 Upstream: plugins/imagelocality/image_locality.go.
 """

@@ -1,8 +1,8 @@
 """The InterPodAffinity plugin: place a Pod in or away from the topology domains (such as zones) of other Pods.
 
-Every term is evaluated in the same way. The scheduler's node table counts the relevant Pods on each *row* (a node's index). The plugin sums
-these counts per domain, and looks up each row's domain. Example: three nodes in the zones [a, a, b] have [1, 0, 0] matching Pods. The sums
-are a=1 and b=0, so an anti-affinity term rejects the first two nodes.
+Every term is evaluated in the same way. The scheduler's node table counts the relevant Pods on each row. The plugin sums these counts per
+domain, and looks up each row's domain. Example: three nodes in the zones [a, a, b] have [1, 0, 0] matching Pods. The sums are a=1 and b=0,
+so an anti-affinity term rejects the first two nodes.
 
 For a term of the Pod being scheduled (the *incoming* Pod), a ``Counter`` counts the Pods that the term selects. For a term of *existing*
 Pods that selects the incoming Pod, a ``TermCounts`` counts the Pods that have the term.

@@ -1,7 +1,7 @@
 """NodeAffinity: a node must match the Pod's ``nodeSelector`` and required node affinity. Matching preferred terms raises its score.
 
-The profile's ``addedAffinity`` applies to every Pod, and is checked first. A row is a node's index in the scheduler's node table, and
-``pod.facts`` is the Pod's parsed spec. ``filter`` and ``score`` handle many rows at once; ``filter_row`` and ``score_row`` handle one.
+The profile's ``addedAffinity`` applies to every Pod, and is checked first. ``pod.facts`` is the Pod's parsed spec. ``filter`` and ``score``
+handle many rows at once; ``filter_row`` and ``score_row`` handle one.
 
 Upstream: plugins/nodeaffinity/node_affinity.go.
 """

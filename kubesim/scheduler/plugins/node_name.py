@@ -1,6 +1,6 @@
 """The NodeName scheduler plugin: a Pod with ``spec.nodeName`` fits only on that node.
 
-A row is a node's index in the scheduler's node table. ``filter`` checks many rows and ``filter_row`` one; 0 means that the Pod fits.
+``filter`` checks many rows and ``filter_row`` one; 0 means that the Pod fits.
 
 Upstream: plugins/nodename/node_name.go.
 """

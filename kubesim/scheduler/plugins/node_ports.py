@@ -1,7 +1,7 @@
 """NodePorts: only one Pod per node can use a host port with a given address and protocol.
 
-A row is a node's index in the scheduler's node table, and ``pod.facts`` is the Pod's parsed spec. ``filter`` handles many rows at once and
-``filter_row`` one; both give 1 for a conflict and 0 otherwise. ``group_filters`` is the same check for the scheduler's Cython fast path.
+``pod.facts`` is the Pod's parsed spec. ``filter`` handles many rows at once and ``filter_row`` one; both give 1 for a conflict and 0
+otherwise. ``group_filters`` is the same check for the scheduler's Cython fast path.
 
 Upstream: plugins/nodeports/node_ports.go, framework.HostPortInfo.
 """

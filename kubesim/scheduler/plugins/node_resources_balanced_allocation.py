@@ -1,7 +1,7 @@
 """NodeResourcesBalancedAllocation: prefer nodes where adding the Pod makes the utilization of the resources more even.
 
-A row is a node's index in the scheduler's node table. The suffix of an array names its axes: K the rows being scored, R the resources.
-A *usage* is a list with (used, allocatable, weight) for each resource.
+The suffix of an array names its axes: K the rows being scored, R the resources. A *usage* is a list with (used, allocatable, weight) for
+each resource.
 
 Upstream: plugins/noderesources/balanced_allocation.go.
 """

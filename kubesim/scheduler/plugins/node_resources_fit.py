@@ -1,8 +1,8 @@
 """NodeResourcesFit: a node must have enough free resources for the Pod's requests. The score depends on its utilization with the Pod.
 
 Normally the compiled code in ``_core/scheduler/resources`` computes both. The methods here are its reference implementation, and are used
-to explain why a node was rejected or chosen. A row is a node's index in the node table, and a column is a resource. Arrays with the suffix
-``_N`` are indexed by row, and those with ``_NR`` by row and column.
+to explain why a node was rejected or chosen. A column is a resource. Arrays with the suffix ``_N`` are indexed by row, and those with
+``_NR`` by row and column.
 
 ``pod.facts`` is the parsed Pod spec. Its *real* requests are the specified ones, and the filter uses them. The score uses upstream's
 *non-zero* requests, in which a missing cpu or memory request has a default.

@@ -1,7 +1,7 @@
 """The scheduler plugin NodeUnschedulable: a cordoned node accepts only Pods that tolerate the taint ``node.kubernetes.io/unschedulable``.
 
-A row is a node's index in the scheduler's node table. ``filter`` checks many rows at once and ``filter_row`` checks one; both give 1 for a
-rejected node and 0 otherwise. ``pod.facts`` is the Pod's parsed spec.
+``filter`` checks many rows at once and ``filter_row`` checks one; both give 1 for a rejected node and 0 otherwise. ``pod.facts`` is the
+Pod's parsed spec.
 
 Upstream: plugins/nodeunschedulable/node_unschedulable.go.
 """

@@ -1,9 +1,8 @@
 """The PodTopologySpread plugin: spread Pods evenly over topology domains, such as zones.
 
 Hard constraints (``DoNotSchedule``) limit the skew, and soft ones (``ScheduleAnyway``) prefer the emptier domains. The scheduler's node
-table counts the matching Pods on each *row* (a node's index), and this plugin sums the counts per domain. Example: three nodes in the zones
-[a, a, b] have [1, 1, 1] matching Pods, so a=2 and b=1. One more Pod in zone a would make the skew 3 - 1 = 2, so ``maxSkew: 1`` allows only
-the third node.
+table counts the matching Pods on each row, and this plugin sums the counts per domain. Example: three nodes in the zones [a, a, b] have [1,
+1, 1] matching Pods, so a=2 and b=1. One more Pod in zone a would make the skew 3 - 1 = 2, so ``maxSkew: 1`` allows only the third node.
 
 The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``_core/scheduler/relations.pyx`` plans the same
 filter and score as compiled steps; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.

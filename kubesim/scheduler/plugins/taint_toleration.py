@@ -1,7 +1,7 @@
 """TaintToleration: an untolerated NoSchedule or NoExecute taint rejects a node, and an untolerated PreferNoSchedule taint lowers its score.
 
-Nodes share few distinct sets of taints, so each set is evaluated once and looked up per row (a node's index in the node table).
-``filter`` and ``score`` handle many rows at once; ``filter_row`` and ``score_row`` handle one. ``pod.facts`` is the Pod's parsed spec.
+Nodes share few distinct sets of taints, so each set is evaluated once and looked up per row. ``filter`` and ``score`` handle many rows at
+once; ``filter_row`` and ``score_row`` handle one. ``pod.facts`` is the Pod's parsed spec.
 
 Upstream: plugins/tainttoleration/taint_toleration.go.
 """

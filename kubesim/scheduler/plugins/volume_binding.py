@@ -3,9 +3,9 @@
 A bound claim limits the Pod to the nodes that can access its volume. An unbound WaitForFirstConsumer claim needs a matching volume or a
 provisioner on the node.
 
-The *reach* of a volume or provisioner is the set of nodes that it can serve, given as node selector terms. A *row* is a node's index in the
-node table. The filter returns a reason code for each node, which is 0 if the node passes. ``filter_row`` checks one node, and ``filter``
-checks many with numpy; its ``_K`` arrays have one entry per requested row. ``self.objects`` is the scheduler's cache of API objects.
+The *reach* of a volume or provisioner is the set of nodes that it can serve, given as node selector terms. The filter returns a reason code
+for each node, which is 0 if the node passes. ``filter_row`` checks one node, and ``filter`` checks many with numpy; its ``_K`` arrays have
+one entry per requested row. ``self.objects`` is the scheduler's cache of API objects.
 
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """

@@ -3,8 +3,7 @@
 A node is rejected if an inline disk of the Pod (a GCE, EBS, RBD or iSCSI volume in its spec) conflicts with that of a Pod on the node.
 Every node is rejected while another Pod uses one of the Pod's ReadWriteOncePod claims.
 
-A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. The filter methods return a reason code for
-each node, which is 0 if the node passes.
+``pod.facts`` is a Pod's parsed spec. The filter methods return a reason code for each node, which is 0 if the node passes.
 
 Upstream: plugins/volumerestrictions/volume_restrictions.go.
 """

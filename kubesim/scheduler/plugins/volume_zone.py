@@ -1,8 +1,7 @@
 """The VolumeZone scheduler plugin: a Pod whose bound volume has zone or region labels fits only on nodes in those zones or regions.
 
-A row is a node's index in the scheduler's node table, and ``_K`` arrays have one entry per requested row. The filter has three forms with
-equal results, in which 0 means that the Pod fits: ``filter`` for many rows, ``filter_row`` for one, and ``group_filters`` for the compiled
-scheduling cycle.
+``_K`` arrays have one entry per requested row. The filter has three forms with equal results, in which 0 means that the Pod fits:
+``filter`` for many rows, ``filter_row`` for one, and ``group_filters`` for the compiled scheduling cycle.
 
 Upstream: plugins/volumezone/volume_zone.go.
 """

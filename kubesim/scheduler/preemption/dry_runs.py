@@ -7,8 +7,8 @@ victims, and a node that has victims is a *candidate*. There are two implementat
 - On other nodes, ``try_on_table`` really removes the Pods from the scheduler's node table, runs the filters, and undoes its changes. It is
   also the reference implementation.
 
-A *row* is a node's index in the node table, and a *position* is an index into the rows being searched. The suffix of an array's name gives
-its dimensions: K positions, W resources, 5 criteria by which candidates are ranked (``Candidate.ranking_key``).
+A *position* is an index into the rows being searched. The suffix of an array's name gives its dimensions: K positions, W resources, 5
+criteria by which candidates are ranked (``Candidate.ranking_key``).
 
 Upstream: pkg/scheduler/framework/preemption (DryRunPreemption, pickOneNodeForPreemption).
 """

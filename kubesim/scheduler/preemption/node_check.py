@@ -3,8 +3,8 @@
 Upstream clones NodeInfo and the cycle state, and calls the AddPod and RemovePod hooks. Here the node's row in the node table is changed
 inside ``NodeTable.trial``, which restores it afterwards, so plugins need no hooks.
 
-A row is a node's index in that table, and ``pod.facts`` is a Pod's parsed spec. A ``SignatureState`` is the counterpart of the cycle state:
-its ``filters`` are pairs of a filter plugin and its PreFilter result.
+``pod.facts`` is a Pod's parsed spec. A ``SignatureState`` is the counterpart of the cycle state: its ``filters`` are pairs of a filter
+plugin and its PreFilter result.
 
 Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """

@@ -3,8 +3,7 @@
 Where only resource fit matters, the nominated requests are kept in arrays and all nodes are checked in one compiled pass. On any other node
 with nominated Pods, a ``NodeCheck`` adds those Pods temporarily and runs all filters.
 
-A row is a node's index in the node table, and ``_N`` arrays have one entry per row. Upstream: pkg/scheduler/framework/runtime/framework.go
-(RunFilterPluginsWithNominatedPods).
+``_N`` arrays have one entry per row. Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 
 The ``state`` arguments are a Pod's ``SignatureState``: the cached filter results that it shares with equivalent Pods. A *kernel* is a
 filter in compiled form that reads only a node's resource totals. A ``Diagnosis`` says, for each node, which filter rejects the Pod.

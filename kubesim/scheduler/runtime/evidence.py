@@ -6,8 +6,8 @@ each score, such as "cpu requested, with the Pod: 3 of 8".
 To explain a bound Pod, the scheduler takes it off its node, runs a scheduling cycle, and puts it back. The figures are read later, so
 they must be copied during that cycle.
 
-A *row* is a node's index in the node table. An array with the suffix ``_N`` has an item for each row. One with ``_NR`` also has a
-column for each resource, and one with ``_N2`` a column each for cpu and memory.
+An array with the suffix ``_N`` has an item for each row. One with ``_NR`` also has a column for each resource, and one with ``_N2`` a
+column each for cpu and memory.
 """
 
 from collections.abc import Callable, Iterable, Iterator

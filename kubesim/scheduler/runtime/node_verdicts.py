@@ -4,9 +4,9 @@ These results depend only on a Pod's *node rules*: its tolerations, ``nodeSelect
 Only changed nodes are evaluated again, and adding or removing a node costs no pass over all of them. ``Placer.check`` verifies the cached
 results against the plugins.
 
-A row is a node's index in the node table. Arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node's
-*verdict* is an integer that encodes whether it passes these filters, and if not, why. ``plugin.filter``, ``plugin.score`` and
-``table.index`` take a selection of rows, where None means all rows.
+Arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node's *verdict* is an integer that encodes whether it
+passes these filters, and if not, why. ``plugin.filter``, ``plugin.score`` and ``table.index`` take a selection of rows, where None means
+all rows.
 """
 
 from collections import Counter

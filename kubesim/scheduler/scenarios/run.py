@@ -4,8 +4,7 @@ A scenario is a JSON object with nodes, bound Pods, pending Pods, storage and a 
 and is bound at once with its volumes. The result has each Pod's rejections, scores, node, victims and volume bindings.
 
 Tests compare that result with what the real kube-scheduler did for the same scenario. In the code, ``info`` is a Pod as parsed by
-``engine.memo``, ``info.facts`` is its parsed spec, and ``record`` is the Pod's entry in the result. A row is a node's index in
-``engine.table``.
+``engine.memo``, ``info.facts`` is its parsed spec, and ``record`` is the Pod's entry in the result.
 """
 
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
 """Bind and provision the volumes of a Pod immediately, in a scenario of ``kubesim schedule``.
 
 A scenario runs only the scheduler, without controllers, so this module does the work of the PersistentVolume controller and of a CSI
-provisioner. A ``row`` is a node's index in the scheduler's node table.
+provisioner.
 """
 
 from kubesim.api.volume_annotations import BIND_COMPLETED, PROVISIONED_BY

@@ -1,7 +1,7 @@
 """The parts of the scheduler's node table other than resources: labels, host ports in use, PersistentVolumeClaims in use, and images.
 
-A row is a node's index in the table, and ``_N`` arrays have one entry per row. A ``Counts`` holds a number for each row; its ``size`` is 0
-when all of them are 0. A label column is built when its key is first used, so a label that no selector names costs nothing.
+``_N`` arrays have one entry per row. A ``Counts`` holds a number for each row; its ``size`` is 0 when all of them are 0. A label column is
+built when its key is first used, so a label that no selector names costs nothing.
 """
 
 from collections.abc import Mapping

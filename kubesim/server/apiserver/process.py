@@ -1,7 +1,7 @@
 """The lifecycle of ``kubesim serve``: build a simulated cluster from the flags, serve it over HTTPS, and shut it down.
 
-The cluster's components run on the kernel, which is the simulation's event queue and virtual clock. ``Process.clock`` runs the
-kernel on the server's asyncio loop, either in real time or paused until a client advances it.
+The cluster's components run on the kernel. ``Process.clock`` runs the kernel on the server's asyncio loop, either in real time or paused
+until a client advances it.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Hypothesis strategies for faults of a ``Quorum``, a simulated etcd cluster, and of the client functions started with its ``spawn``.
+"""Hypothesis strategies for faults of a ``Quorum``, and of the client functions started with its ``spawn``.
 
 A strategy draws a kind, its parameters from the table in ``fault_kinds.py``, and a duration. The strategies are cached, since a state
 machine asks for them at every step. A *message* is a request or a watch event of a client, and its *place* is the client's host and the

@@ -1,7 +1,7 @@
 """Tells from the source of a scenario whether it only reads and asserts after its last step (a ``run_*`` call).
 
-A *scenario* is the user's test function for ``explore_quorum``, and the *quorum* is its simulated etcd cluster. If the scenario ends like
-this, the search can save time, since the clients recover from a fault in the same way before and after those lines::
+A *scenario* is the user's test function for ``explore_quorum``. If the scenario ends like this, the search can save time, since the clients
+recover from a fault in the same way before and after those lines::
 
     quorum.run_for("5s")
     count = len(leaders)

@@ -1,4 +1,4 @@
-"""The ``Quorum`` (a simulated etcd cluster) that ``explore_quorum`` passes to the user's test function, the *scenario*.
+"""The ``Quorum`` that ``explore_quorum`` passes to the user's test function, the *scenario*.
 
 It differs from an ordinary one in two ways:
 

@@ -1,4 +1,4 @@
-"""Run a test scenario once on a ``Quorum`` (a simulated etcd cluster), with the faults of a *plan*, and record its first failure.
+"""Run a test scenario once on a ``Quorum``, with the faults of a *plan*, and record its first failure.
 
 The *scenario* is the user's test function, and the *programs* are the etcd clients under test. The ``Injector`` aims each fault at one
 request or watch event of a program, and computes for how long the programs then count as *recovering*.

@@ -4,7 +4,7 @@ Searching a node's devices is expensive, so the result is cached per node, and c
 searched again only when the ResourceSlices or allocations of a pool that it can use change. An allocation changes one pool, and so usually
 one node. Scheduling a Pod therefore costs one search, instead of one per node.
 
-A row is a node's index in the node table, and ``_N`` arrays have one entry per row.
+``_N`` arrays have one entry per row.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
