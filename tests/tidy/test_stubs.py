@@ -1,4 +1,7 @@
-"""mypy believes the ``.pyi`` files, so each must say what its compiled module has."""
+"""mypy believes the ``.pyi`` files, so each must say what its compiled module has.
+
+Only a module that Python code imports needs a stub, and mypy reports one that lacks it.
+"""
 
 import ast
 import inspect
@@ -8,7 +11,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-SOURCES = sorted(path.relative_to(ROOT) for path in (ROOT / "kubesim").rglob("*.pyx"))
+STUBS = sorted(path.relative_to(ROOT) for path in (ROOT / "kubesim" / "_core").rglob("*.pyi"))
 
 
 def declared_parameters(function):
@@ -49,10 +52,10 @@ def mismatches(stub, owner):
                 yield f"{owner.__name__}.{name} takes {real}, not {declared}"
 
 
-@pytest.mark.parametrize("source", SOURCES, ids=lambda path: f"{path.parent.name}.{path.stem}")
-def test_a_stub_matches_its_compiled_module(source):
-    stub = ast.parse((ROOT / source).with_suffix(".pyi").read_text(encoding="utf-8"))
-    assert list(mismatches(stub, import_module(".".join(source.with_suffix("").parts)))) == []
+@pytest.mark.parametrize("path", STUBS, ids=lambda path: f"{path.parent.name}.{path.stem}")
+def test_a_stub_matches_its_compiled_module(path):
+    stub = ast.parse((ROOT / path).read_text(encoding="utf-8"))
+    assert list(mismatches(stub, import_module(".".join(path.with_suffix("").parts)))) == []
 
 
 def test_a_wrong_stub_is_noticed():

@@ -1,3 +1,0 @@
-class ScoreIndex:
-    counts: dict[str, int]
-    def __init__(self, row_count: int, resource_count: int, pass_row_count: int) -> None: ...

@@ -1,3 +1,0 @@
-"""Type stubs for fast access to Raft messages. The .pyx file of the same name has the documentation."""
-
-class Incoming: ...
