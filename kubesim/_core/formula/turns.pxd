@@ -7,7 +7,7 @@ from libc.stdint cimport int64_t
 cdef enum:
     SHORT_TURN = 128  # in Pods; shrinks to 2
     LONG_TURN = 8192  # shrinks to 8
-    LEAST_POD_COST = 400  # what the filter and the cache need for a Pod on the smallest cluster
+    LEAST_POD_COST = 400  # what a Pod costs without the tree, on the smallest cluster
 
 cdef enum Turn:
     TREE_ON_TRIAL, CACHE_ON_TRIAL, TREE_HAS_WON, CACHE_HAS_WON
