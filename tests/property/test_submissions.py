@@ -2,7 +2,7 @@
 
 A drawn caller submits at ends, between events and for the future. It also submits jobs that are refused, and goes on in a branch. Claims:
 
-- The tables, the metrics, the warnings and the calls of a score are those of the ordinary replay.
+- The tables, the metrics, the warnings, and the calls of a score and of a rank function are those of the ordinary replay.
 - ``advance`` reports each end once, at its time. ``job`` and ``free`` agree with ``results`` on the way.
 - Each value means what it does in a table.
 """
@@ -16,6 +16,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
+from kubesim.studies.replay import open_trace
 from kubesim.studies.replay.submissions import run as open_runs
 from tests.property.seeded import for_seeds
 
@@ -30,6 +31,24 @@ QUEUES = [
     BatchQueue(rank="sjf", suspend=True),
     BatchQueue(rank="las", suspend=True, interval="10s"),
     BatchQueue(rank="srtf"),
+    # A run replaces this rank by one of ``RANKS``.
+    BatchQueue(rank=len),
+    BatchQueue(rank=len, backfill=True),
+    BatchQueue(rank=len, backfill="conservative"),
+    BatchQueue(rank=len, blocking=False, interval="7s"),
+    BatchQueue(rank=len, suspend=True),
+]
+# Together they read every attribute of the jobs and of the state.
+RANKS = [
+    lambda jobs, now: (jobs.arrival - now) / (1 + np.minimum(jobs.estimate, 50)),
+    lambda jobs, now: (-jobs.priority, np.minimum(jobs.duration, jobs.time_limit)),
+    lambda jobs, now: (jobs.owner, jobs.name, jobs.index),
+    lambda jobs, now: jobs.request("cpu") * jobs.pods + jobs.request("gpu") + jobs.request("example.com/link"),
+    lambda jobs, now: jobs.owner_allocated("cpu" if now > 9 else "gpu"),
+    lambda jobs, now: jobs.owner_usage("cpu") + jobs.usage("pods") if now > 15 else jobs.elapsed + jobs.running,
+    lambda jobs, now: jobs.owner_usage("cpu", half_life="20s").round(6),
+    lambda jobs, now: (jobs.request("cpu") > jobs.state.free("cpu").max(), jobs.remaining),
+    lambda jobs, now: [jobs.state.allocated("memory")[owner] + len(jobs.state.ended) for owner in jobs.owner],
 ]
 QUOTAS = [
     {"quotas": {"*": {"cpu": 5}}},
@@ -39,12 +58,15 @@ QUOTAS = [
 # Each draws the columns that a feature adds to a job.
 FEATURES = {
     "priorities": lambda rng: {"priority": rng.choice([1, 5, -2])},
+    "own priorities": lambda rng: {"priority": rng.choice([rng.randint(-9, 9), rng.randint(-(10**9), 10**9), 10**9 - rng.randrange(9)])},
+    "own shares": lambda rng: {"gpu": rng.randint(1, 999) / 1000},
+    "own nodes": lambda rng: {"node_selector": f"kubernetes.io/hostname=node-{rng.randint(1, 2)}-{rng.randint(1, 4):0{rng.randint(1, 2)}}"},
     "gangs": lambda rng: {"instances": rng.randint(2, 5), "gang": True},
     "several Pods": lambda rng: {"instances": rng.randint(2, 3)},
     "GPUs": lambda rng: {"gpu": rng.randint(1, 2)},
     "shared GPUs": lambda rng: {"gpu": rng.choice([0.25, 0.5, 1])},
     "limits": lambda rng: {"time_limit": rng.choice([5, 12.5, "1m"])},
-    "selectors": lambda rng: {"node_selector": rng.choice(["pool=a", "pool=b", "pool=c", {"kubernetes.io/hostname": "node-1"}])},
+    "selectors": lambda rng: {"node_selector": rng.choice(["pool=a", "pool=b", "pool=c", {"kubernetes.io/hostname": "node-1-1"}])},
     "labels": lambda rng: {"labels": {"step": str(rng.randrange(100))}, "namespace": rng.choice(["x", "y"])},
     "too large": lambda rng: {"cpu": 100},
     "endless": lambda rng: {"duration": None, "cpu": 0.5},
@@ -76,6 +98,7 @@ class Caller:
         if self.options["queue"] != "kubernetes" and rng.random() < 0.35:
             self.options |= rng.choice(QUOTAS)
         self.has_score = rng.random() < 0.3
+        self.rank = rng.choice(RANKS)
         self.rows = sorted((self.draw_job() | {"arrival": self.draw_span()} for _ in range(rng.choice([0, 0, 6]))), key=arrival_of)
         for number, row in enumerate(self.rows):
             row |= {"name": f"given-{number}", "after": f"given-{number - 2}" if number > 2 and seed % 3 == 0 else None}
@@ -99,7 +122,15 @@ class Caller:
             calls.append((pod.request("cpu"), nodes.free("cpu").tolist()))
             return (nodes.free("cpu") + 1000 * len(calls)) % 3000
 
-        return self.options | ({"score": score} if self.has_score else {})
+        def rank(jobs, now):
+            keys = self.rank(jobs, now)
+            calls.append((now, jobs.name.tolist(), np.array(keys).tolist()))
+            return keys
+
+        options = self.options | ({"score": score} if self.has_score else {})
+        if callable(getattr(options["queue"], "rank", None)):
+            options["queue"] = options["queue"]._replace(rank=rank)
+        return options
 
     def submit(self, run):
         row = self.draw_job()
@@ -150,9 +181,24 @@ def start(caller, calls, capacity):
         return kubesim.SteppedReplay(list(caller.rows), caller.nodes, decisions=None, **caller.options_with(calls))
 
 
-@for_seeds(85)
+@for_seeds(15)
 def test_a_run_equals_the_replay_of_its_trace(seed):
+    check_seed(seed)
+
+
+@pytest.mark.slow
+@for_seeds(150)
+def test_many_runs_equal_the_replays_of_their_traces(seed):
+    check_seed(seed)
+
+
+def check_seed(seed):
     caller = Caller(seed)
+    with patch.object(open_trace, "EXACT_VARIANTS_MAX", caller.rng.choice([1, 1, 8])):  # with 1, most templates join a running loop
+        check_against_replay(caller)
+
+
+def check_against_replay(caller):
     calls = []
     run = start(caller, calls, capacity=caller.rng.choice([2, 1024]))
     caller.submit(run)
@@ -176,9 +222,15 @@ def test_a_run_equals_the_replay_of_its_trace(seed):
     from_table = kubesim.read_trace(sorted(caller.rows, key=arrival_of))
     for name in ("arrival_ns_J", "duration_ns_J", "time_limit_ns_J", "size_J", "gang_J", "requests_PR"):
         assert np.array_equal(getattr(run.trace, name), getattr(from_table, name)), name
+    assert templates_of(run.trace) == templates_of(from_table)
 
 
-@for_seeds(4)
+def templates_of(trace):
+    return [trace.templates[template] for template in trace.template_J]
+
+
+@pytest.mark.slow
+@for_seeds(8)
 def test_a_branch_keeps_its_seed_in_a_new_loop(seed):
     def go_on(caller, run):
         caller.drive(run, 25)

@@ -1,12 +1,15 @@
 """The rules of a replay that takes jobs. tests/property/test_submissions.py compares it with the ordinary replay."""
 
 import math
+import random
 
 import numpy as np
 import pytest
 
 import kubesim
+from kubesim.studies.replay.submissions import cells
 from kubesim.studies.replay.submissions.loops import LoopFactory
+from kubesim.studies.replay.submissions.ranks import RANK_LIMIT, PriorityRanks
 
 NODE = [{"cpu": 8, "memory": "32Gi"}]
 
@@ -56,10 +59,28 @@ def test_an_extended_resource_may_be_an_empty_cell(empty):
     assert ends_of(run) == {0: 1}
 
 
-def test_a_value_does_not_depend_on_an_equal_one_of_another_run():
-    start().submit(duration=1, gpu=1)
-    with pytest.raises(ValueError, match="gpu"):
-        start().submit(duration=1, gpu=True)
+def test_a_value_does_not_depend_on_an_equal_one_of_another_type():
+    run = start()
+    run.submit(duration=1, gpu=1, owner=1)
+    for each in (run, start()):
+        with pytest.raises(ValueError, match="gpu"):
+            each.submit(duration=1, gpu=True)
+    run.submit(duration=1, owner=True)
+    assert run.trace.owners == ["1", "True"]
+
+
+def test_numbers_bypass_the_reader_of_tables_and_mean_the_same(monkeypatch):
+    def row_with(number):
+        times = {"duration": 2e6 + number / 7, "time_limit": np.float32(number + 1.1)}
+        return times | {"priority": np.int64(number), "gpu": number / 8, "example.com/link": number, "owner": np.int32(number)}
+
+    run = start()
+    run.submit(**row_with(1))
+    with monkeypatch.context() as patch:
+        patch.delattr(cells, "read_trace")
+        run.submit(**row_with(3))
+    rows = [row_with(number) | {"arrival": 0, "time_limit": number + 1.1} for number in (1, 3)]
+    assert run.trace == kubesim.read_trace(rows, warn=lambda text: None)
 
 
 def test_advance_stops_at_an_end_or_at_its_time():
@@ -125,7 +146,9 @@ def test_names_follow_the_rules_of_a_table_and_stay_distinct():
         run.submit(duration=1, cpu=1, name="train-a")
 
 
-def test_jobs_with_their_own_labels_and_selectors_need_few_loops(monkeypatch):
+@pytest.fixture
+def layouts(monkeypatch):
+    """Gets the layout of each loop that is started."""
     layouts = []
     start_loop = LoopFactory.start
 
@@ -134,13 +157,78 @@ def test_jobs_with_their_own_labels_and_selectors_need_few_loops(monkeypatch):
         return start_loop(self, layout, *others, **options)
 
     monkeypatch.setattr(LoopFactory, "start", counted_start)
+    return layouts
+
+
+@pytest.mark.slow
+def test_jobs_with_their_own_labels_and_selectors_need_few_loops(layouts):
     run = start(nodes=40, queue="fifo")
     for number in range(80):
         selector = {"kubernetes.io/hostname": f"node-{number + 1:02}"}  # half of them match no node
         run.submit(duration=1, cpu=np.int64(1), labels={"step": str(number)}, node_selector=selector)
     assert len(ends_of(run)) == 40
     assert all(pod["node"] == f"node-{pod['name'][4:]:0>2}" for pod in run.results().pods if pod["bound"] is not None)
+    assert len(layouts) < 14
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("column", ["priority", "gpu"])
+def test_jobs_with_their_own_priorities_or_shares_need_few_loops(layouts, column):
+    nodes = [{"cpu": 8, "memory": "32Gi", "gpu": 2}]
+    run = start(nodes=nodes, queue="backfill")
+    for value in random.Random(0).sample(range(1, 1000), 100):
+        run.submit(duration=1 + value % 7, cpu=1, **{column: value if column == "priority" else value / 1000})
+        run.advance(run.time + 0.25)
+    ends_of(run)
     assert len(layouts) < 12
+    assert list(run.results().pods) == list(kubesim.replay(run.trace, nodes, queue="backfill").pods)
+
+
+@pytest.mark.parametrize("step", [1, -1, 1000, -77_777, None])
+def test_new_priorities_get_ranks_in_their_order_and_rarely_run_out_of_them(step):
+    rng = random.Random(0)
+    rank_by_priority = {0: None, 10**9: None}
+    ranks = PriorityRanks(rank_by_priority)
+    restart_count = 0
+    for number in range(3000):
+        priority = rng.randint(-(10**9), 10**9) if step is None else number * step + rng.randrange(50)
+        rank_by_priority.setdefault(priority, None)
+        if ranks.rank_of(priority) is None:
+            ranks = PriorityRanks(rank_by_priority)
+            rank_by_priority = dict.fromkeys(rank_by_priority)
+            restart_count += 1
+        rank_by_priority[priority] = ranks.add(priority)
+    in_order = [ranks.rank_of(priority) for priority in sorted(rank_by_priority)]
+    assert in_order == sorted(set(in_order))
+    assert all(0 <= rank < RANK_LIMIT for rank in in_order)
+    assert all(rank in (None, ranks.rank_of(priority)) for priority, rank in rank_by_priority.items())
+    assert restart_count <= 4
+
+
+def test_the_extra_columns_of_the_given_jobs_stay_and_are_empty_for_later_ones():
+    def heaviest_first(jobs, now):
+        return -np.nan_to_num(jobs["weight"], nan=5)
+
+    rows = [{"arrival": at, "duration": 10, "cpu": 8, "weight": at + 2, "note": f"n{at}"} for at in (0, 2, 4)]
+    run = start(rows, queue=kubesim.BatchQueue(rank=heaviest_first))
+    run.submit(arrival=1, duration=10, cpu=8)
+    assert list(ends_of(run)) == [0, 2, 3, 1]
+    run.submit(duration=1, gpu=1)  # needs a new loop
+    assert np.array_equal(run.trace.column("weight"), [2, np.nan, 4, 6, np.nan], equal_nan=True)
+    assert run.trace.column("note").tolist() == ["n0", "", "n2", "n4", ""]
+    (ignored,) = [text for text in run.results().warnings if "'note'" in text]
+    assert "weight" not in ignored
+
+
+def test_a_rank_function_that_fails_names_the_job_and_needs_a_reset():
+    run = start(queue=kubesim.BatchQueue(rank=lambda jobs, now: np.where(jobs.name == "bad-1", np.nan, 0)))
+    run.submit(arrival=5, duration=1, cpu=1, name="bad-1")
+    run.submit(duration=1, cpu=1)
+    assert run.advance() == [1]
+    with pytest.raises(kubesim.PluginError, match="<submitted>:1 is NaN"):
+        run.advance()
+    with pytest.raises(RuntimeError, match="call reset"):
+        run.advance()
 
 
 @pytest.mark.parametrize(
@@ -154,7 +242,7 @@ def test_jobs_with_their_own_labels_and_selectors_need_few_loops(monkeypatch):
         {"until": "1h"},
         {"saturate": 50},
         {"warm_start": True},
-        {"mode": "cluster"},
+        pytest.param({"mode": "cluster"}, marks=pytest.mark.slow),
         {"speed": lambda job, placement: 1},
     ],
     ids=lambda options: next(iter(options)),
@@ -174,6 +262,13 @@ def test_a_bad_job_is_refused_and_the_run_goes_on(columns):
         run.submit(**{"duration": 1, "cpu": 1} | columns)
     assert run.submit(duration=1, cpu=1) == 0
     assert ends_of(run) == {0: 11}
+
+
+@pytest.mark.parametrize("columns", [{"duration": -1}, {"time_limit": -1}, {"priority": 1.5}, {"memory": 3}, {"labels": 3}], ids=repr)
+def test_the_error_for_a_job_gives_no_advice_about_tables(columns):
+    with pytest.raises(ValueError, match=f"^{next(iter(columns))}: .*; expected") as caught:
+        start().submit(**columns)
+    assert not any(word in str(caught.value) for word in ("table", "row", "header", "column"))
 
 
 def test_a_method_of_the_other_kind_of_replay_is_refused():

@@ -115,7 +115,7 @@ class OpenLoop:
     pod_count: int
     pod_capacity: int
     kind_numbers: dict[object, int]
-    owner_numbers: dict[str, int]
+    owner_numbers: dict[object, int]
     @property
     def now_ns(self) -> int: ...
     @property

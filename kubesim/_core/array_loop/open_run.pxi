@@ -1,11 +1,14 @@
 # Run a loop one instant at a time, so that its caller can add jobs in between. submit.pxi has the methods that users call.
 #
-# The loop's trace is spare room. A submitted job waits in a heap, and is written into the trace when it arrives, so that the trace stays in
-# order of arrival. A job's *number* counts the submissions, and its *index* the arrivals. Its *kind* is all of it but its times, cpu,
-# memory, size, owner and name.
+# The loop's trace begins as spare room. A submitted job waits in a heap, and is written into the trace when it arrives, so that the trace
+# stays in order of arrival. A job's *number* counts the submissions, and its *index* the arrivals. Its *kind* is what many jobs share: its
+# Pod template, whether it is a gang, and its requests of other resources than cpu and memory. The *given* jobs are those of the trace that
+# the run began with.
 #
-# Behind a batch queue, an instant with an exit has two halves. The run is *held* between them, before the queue decides, and a job that is
-# submitted then joins that decision. Any other instant that has begun is *closed* at once.
+# Behind a batch queue, an instant in which Pods exit has two halves: the exits, and the queue's decision. The run is *held* between them,
+# so a job that is submitted at an end joins that decision. Any other instant is *closed*, which means run to its end, as soon as it begins.
+#
+# *The shortcut* is that for queue="fifo" (arrival_order.pxi), which has no batch queue. Its *head* is the first waiting job.
 #
 # Array suffixes: S jobs by number, J jobs by index, K kinds, P Pods, R resources, F fields.
 
@@ -15,8 +18,12 @@ cpdef enum:  # the fields of a submitted job
     JOB_FIELD_COUNT
 
 cpdef enum:  # the fields of a kind
-    KIND_TEMPLATE, KIND_GANG
+    KIND_TEMPLATE  # the index in the loop's trace
+    KIND_GANG
     KIND_REQUESTS  # the first of its requests, which are those of the resources after cpu and memory
+
+cdef enum:
+    NOTED_BITS = 4  # see ``OpenLoop.note_request``
 
 cdef int64_t LAST_NS = 100 * 365 * 86_400 * <int64_t> SECOND  # no replay runs for longer
 
@@ -34,18 +41,22 @@ cdef class OpenLoop:
     cdef public int64_t[:, ::1] kind_KF
     cdef public const int64_t[:, ::1] given_PR  # the requests of the trace that the run began with
     cdef public Py_ssize_t job_count, pod_count, pod_capacity
-    cdef public dict kind_numbers, owner_numbers  # by what the caller has passed
+    cdef public dict kind_numbers, owner_numbers  # caches, by the values that the caller has passed
     cdef int64_t[::1] number_J
     cdef int64_t[::1] index_S            # INT64_MAX until the job arrives
     cdef uint8_t[::1] gang_J             # the trace's own array, of which the loop reads a copy
     cdef object add_progress             # ``Progress.add_job``, or None if the loop has no such record
+    cdef int64_t noted_R[RESOURCES_MAX][1 << NOTED_BITS]  # some of the requests that the scores know of
 
     cdef readonly int64_t now_ns
     cdef int64_t closed_ns               # the last instant that has run to its end, or -1
     cdef bint is_held
     cdef readonly bint is_running        # it stays set after an exception
-    cdef bint is_head_blocked            # with the shortcut for "fifo": whether the first waiting job is known to fit nowhere
-    cdef Py_ssize_t roomy_row            # on which the last job would have fitted if it were empty
+
+    # With the shortcut:
+    cdef bint is_head_blocked            # whether the head is known to fit nowhere
+    cdef Py_ssize_t head_row             # while the run is held: the only row on which the head fits if that is known, or NO_ROW
+    cdef Py_ssize_t roomy_row            # where ``suits_shortcut`` has found room last, and begins its next search
 
     # For ``attempts_of``, as far as that has read the log:
     cdef list previous_attempts          # for each attempt, the one before it of the same job, or -1
@@ -61,14 +72,14 @@ cdef class OpenLoop:
 
     @property
     def position(self):
-        """How far the run has come."""
+        """How far the run has come, as the arguments of ``play_to``."""
         return self.now_ns, self.closed_ns, self.is_held
 
     def begin(self, ArrayLoop loop not None, list answers):
         """Go back to time 0 in a new loop. ``answers`` records the choices of a score function, or is None without one."""
         cdef Py_ssize_t number
         cdef Chooser chooser = loop.scheduler.chooser
-        self.number_J = empty(self.job_SF.shape[0], INT64)
+        self.number_J = loop.trace.number_J
         self.index_S = full(self.job_SF.shape[0], INT64_MAX, INT64)
         self.gang_J = loop.trace.gang_J.view("uint8")
         self.add_progress = None if loop.progress is None else loop.progress.add_job
@@ -83,6 +94,8 @@ cdef class OpenLoop:
         self.closed_ns = -1
         self.is_held = False
         self.is_head_blocked = False
+        self.head_row = NO_ROW
+        memset(self.noted_R, 0, sizeof(self.noted_R))
         self.previous_attempts = []
         self.last_attempts = {}
         self.future.count = 0
@@ -90,8 +103,9 @@ cdef class OpenLoop:
             push[Exit](&self.future, Exit(self.job_SF[number, <int> JOB_ARRIVAL_NS], number, NULL))
 
     def play_to(self, int64_t now_ns, int64_t closed_ns, bint is_held):
-        """Run to a ``position`` that an earlier loop has reached. The caller has heard of the ends up to there."""
-        cdef int64_t last_ns = now_ns if is_held or closed_ns == now_ns else now_ns - 1
+        """Run to a ``position`` that an earlier loop has reached. The ends up to there are dropped, since the caller has had them."""
+        cdef bint has_instant_begun = is_held or closed_ns == now_ns
+        cdef int64_t last_ns = now_ns if has_instant_begun else now_ns - 1
         cdef Fifo *ends = &self.loop.feed.job_ends
         self.is_running = True
         while not (self.is_held and is_held and self.now_ns == now_ns):
@@ -117,7 +131,7 @@ cdef class OpenLoop:
         return self.kind_KF[job[<int> JOB_KIND], <int> KIND_REQUESTS + resource - <int> ALWAYS_SCORED]
 
     cdef bint suits_shortcut(self, const int64_t *job) noexcept:
-        """Return whether a job ends, and fits on an empty node, as the shortcut for "fifo" requires."""
+        """Return whether a job ends, and fits on an empty node, as the shortcut requires."""
         cdef Plan plan = self.loop.plan
         cdef Py_ssize_t resource, resource_count = self.loop.view.resource_count
         cdef int64_t template = self.kind_KF[job[<int> JOB_KIND], <int> KIND_TEMPLATE]
@@ -126,7 +140,8 @@ cdef class OpenLoop:
         if job[<int> JOB_DURATION_NS] < 0:
             return False
         for _ in range(plan.row_count):
-            fits = has_row(&plan.allowed_MB[info.mask, 0], self.roomy_row) and plan.allocatable_CN[resource_count, self.roomy_row] >= 1
+            fits = has_row(&plan.allowed_MB[info.mask, 0], self.roomy_row)
+            fits &= plan.allocatable_CN[resource_count, self.roomy_row] >= 1  # the last column counts Pods
             for resource in range(resource_count):
                 fits &= self.request_of(job, 0, resource) <= plan.allocatable_CN[resource, self.roomy_row]
             if fits:
@@ -135,12 +150,13 @@ cdef class OpenLoop:
         return False
 
     def all_suit_shortcut(self):
+        """Return whether each job so far ``suits_shortcut``."""
         cdef Py_ssize_t number
         return all([self.suits_shortcut(&self.job_SF[number, 0]) for number in range(self.job_count)])
 
     cdef inline int admit_jobs(self) except -1:
         """Write the jobs that arrive now into the trace."""
-        cdef Exit due
+        cdef Exit due  # its ``ticket`` is the job's number
         while self.future.count and (<Exit *> self.future.block).time_ns <= self.now_ns:
             pop(&self.future, &due)
             self.index_S[due.ticket] = self.loop.view.job_count
@@ -149,6 +165,7 @@ cdef class OpenLoop:
             self.loop.feed.arrival_ns = self.now_ns
 
     cdef int write_job(self, const int64_t *job) except -1:
+        """Append a job, which is a row of ``job_SF``, to the loop's trace."""
         cdef TraceView view = self.loop.view
         cdef Scores scores = self.loop.scheduler.chooser.scores
         cdef const int64_t *kind = &self.kind_KF[job[<int> JOB_KIND], 0]
@@ -171,23 +188,32 @@ cdef class OpenLoop:
                 amount = self.request_of(job, member, resource)
                 set_value(view.requests_PR, view.pod_count, amount, resource)
                 if scores is not None:
-                    scores.note_late_request(resource, amount)
+                    self.note_request(scores, resource, amount)
             view.pod_count += 1
         view.job_count += 1
         if self.add_progress is not None:
             self.add_progress(index, kind[<int> KIND_GANG], job[<int> JOB_DURATION_NS], job[<int> JOB_LIMIT_NS])
+
+    cdef inline void note_request(self, Scores scores, Py_ssize_t resource, int64_t amount) noexcept:
+        """Show a request to the scores, unless they have seen it lately. Most runs have only a few distinct ones."""
+        cdef int64_t *noted = &self.noted_R[resource][scrambled(amount) >> (64 - <int> NOTED_BITS)]
+        if noted[0] != amount:
+            noted[0] = amount
+            scores.note_late_request(resource, amount)
 
     # ---- running -------------------------------------------------------------------------------------------------------------
 
     cdef int run_to_ends(self, int64_t until_ns) except -1:
         """Run until some jobs have ended, or until a time. The instant of that time begins only if it has an exit."""
         cdef int64_t time_ns
+        cdef bint is_due
         while True:
             if self.is_held:
                 self.close_instant()
             else:
                 time_ns = self.next_ns(counts_background=until_ns != NO_TIME)
-                if time_ns == NO_TIME or time_ns > until_ns or (time_ns == until_ns and self.loop.kubelets.exit_ns != time_ns):
+                is_due = time_ns < until_ns or (time_ns == until_ns != NO_TIME and time_ns == self.loop.kubelets.exit_ns)
+                if not is_due:
                     if until_ns != NO_TIME:
                         self.now_ns = until_ns
                     return 0
@@ -196,7 +222,10 @@ cdef class OpenLoop:
                 return 0
 
     cdef inline int64_t next_ns(self, bint counts_background) noexcept:
-        """Return the time of the next instant, or NO_TIME. Without ``counts_background``, that is also the answer for an idle run."""
+        """Return the time of the next instant, or NO_TIME.
+
+        Periodic events, such as the scheduler's retries, are in the *background*. If only they are left, they need ``counts_background``.
+        """
         cdef int64_t time_ns = (<Exit *> self.future.block).time_ns if self.future.count else NO_TIME
         if self.loop.keeps_arrival_order:
             time_ns = min(time_ns, self.loop.kubelets.exit_ns)
@@ -207,6 +236,7 @@ cdef class OpenLoop:
         return time_ns if time_ns <= LAST_NS else NO_TIME
 
     cdef int begin_instant(self, int64_t time_ns) except -1:
+        """Move to an instant, and run its first half if the run is to be held there, or else all of it."""
         cdef bint has_queue = self.loop.keeps_arrival_order or self.loop.store.batch_queue is not None
         self.now_ns = time_ns
         if not has_queue or self.loop.kubelets.exit_ns != time_ns:
@@ -218,35 +248,44 @@ cdef class OpenLoop:
         return self.run_loop(holds_decision=True)
 
     cdef int close_instant(self) except -1:
+        """Run the present instant to its end, with the jobs that arrive in it."""
         cdef ArrayLoop loop = self.loop
         cdef bint was_held = self.is_held
         self.is_held = False
         self.closed_ns = self.now_ns
         self.admit_jobs()
         if not loop.keeps_arrival_order:
-            if was_held and loop.feed.arrival_ns == self.now_ns:  # ``advance_clock`` has begun this instant without them
+            if was_held and loop.feed.arrival_ns == self.now_ns:  # ``advance_clock`` has not seen these arrivals
                 loop.instant.schedule(ARRIVE, NULL)
             return self.run_loop(holds_decision=False)
         set_clock(loop, loop.instant, self.now_ns)
         while loop.feed.arrival_ns == self.now_ns:
             loop.feed.take_arrival(loop)
-        if not self.is_head_blocked:
+        if self.head_row != NO_ROW:
+            start_at_once(loop, loop.instant, loop.store.log.count, self.head_row)
+            self.head_row = NO_ROW
+        # The log has one attempt for each job that has started. A Pod that takes no time exits in this instant.
+        if not self.is_head_blocked and (loop.store.log.count < loop.arrived_count or loop.kubelets.exit_ns == self.now_ns):
             self.run_loop(holds_decision=False)
             self.is_head_blocked = loop.store.log.count < loop.arrived_count
 
     cdef int end_pods_at_once(self) except -1:
-        """With the shortcut for "fifo", run the exits of this instant. A blocked job can fit only on the rows that they free."""
+        """With the shortcut, run the exits of this instant. A blocked head can fit only on the rows that they free."""
         cdef ArrayLoop loop = self.loop
         cdef Py_ssize_t row
         cdef Shape shape
         set_clock(loop, loop.instant, self.now_ns)
         while loop.kubelets.exit_ns == self.now_ns:
             row = end_at_once(loop)
+            self.head_row = NO_ROW  # after a further exit, the scheduler may have a choice
             if self.is_head_blocked:
                 loop.view.read_shape(&shape, loop.store.log.count)
                 self.is_head_blocked = not loop.scheduler.nodes.fits(row, &shape)
+                if not self.is_head_blocked and loop.plan.sample_size > 1:  # ``wait_for_room`` explains this condition
+                    self.head_row = row
 
     cdef inline int run_loop(self, bint holds_decision) except -1:
+        """Run the events of the present instant. With ``holds_decision``, stop before the batch queue decides."""
         self.loop.horizon_ns = self.now_ns
         self.loop.instant.holds_decision = holds_decision
         self.loop.instant.is_stopped = False
@@ -264,7 +303,7 @@ cdef class OpenLoop:
         cdef Log log = self.loop.store.log
         cdef Py_ssize_t attempt, field
         cdef list attempts = []
-        for attempt in range(len(self.previous_attempts), log.count):
+        for attempt in range(len(self.previous_attempts), log.count):  # link the attempts that are new since the last call
             index = self.loop.view.job_of(log.entries(attempt, POD)[0])
             self.previous_attempts.append(self.last_attempts.get(index, -1))
             self.last_attempts[index] = attempt
@@ -280,13 +319,15 @@ cdef class OpenLoop:
         cdef Py_ssize_t member
         cdef list pods = []
         for write in (<Write *> self.loop.watch.writes.first)[: self.loop.watch.writes.count]:
-            for member in range(write.unit.size if write.change == ENDED else 0):
+            if write.change != ENDED:
+                continue
+            for member in range(write.unit.size):
                 node = self.loop.store.log.entries(write.unit.number, NODE)[member]
                 pods.append((write.unit.pod + member, self.loop.plan.row_by_number[node]))
         return pods
 
     def read_with(self, trace, function):
-        """Return ``function()``, for which the loop shows the present time, and ``trace`` in place of its own."""
+        """Return ``function()``. During that call, the loop shows ``now_ns`` as its time, and ``trace`` in place of its own."""
         cdef ArrayLoop loop = self.loop
         own_trace = loop.trace
         cdef int64_t own_ns = loop.instant.now_ns

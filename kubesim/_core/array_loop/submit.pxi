@@ -1,11 +1,14 @@
 # The methods of a ``SteppedReplay`` that are called for each submitted job, and so are compiled. open_run.pxi defines the terms.
 #
-# Only plain numbers in their usual range are converted here. The table reader gets any other value, through ``run.read_cell``.
+# Only plain numbers in their usual range are converted here. Any other value goes to a method of ``run`` that begins with ``read_``
+# (studies/replay/submissions/run.py), which applies the rules of a table.
 
-cdef object NUMPY_INTEGER = INT64.type.__base__.__base__
+cdef object NUMPY_INTEGER = INT64.type.__base__.__base__  # numpy.integer
 cdef object NUMPY_SPAN = dtype("timedelta64").type  # an integer to numpy, but not a number of seconds
+cdef object NUMPY_FLOAT32 = dtype("float32").type
 cdef double YEAR_SECONDS = 365 * 86_400
 cdef double SPAN_SECONDS_MAX = 1e6  # a longer float has too few digits for nanoseconds, and a table rounds it
+cdef double USUAL_AMOUNT_RANGE = 2.0**24  # the largest usual amount over the smallest: 16,777 cores, or 16 TiB
 cdef double NOT_PLAIN = -1
 cdef double AMOUNT_TOLERANCE = 2e-7  # as in a table, an amount this close to a whole number is not rounded up
 
@@ -13,11 +16,21 @@ cdef double AMOUNT_TOLERANCE = 2e-7  # as in a table, an amount this close to a 
 cdef inline double plain_number(value) except? -1:
     """Return an integer or a float, and NOT_PLAIN for any other value."""
     cdef int has_overflowed = 0
+    if type(value) is float:
+        return <double> value
     if type(value) is int:
         return PyLong_AsLongLongAndOverflow(value, &has_overflowed)  # which is -1 after an overflow
-    if isinstance(value, float) or (isinstance(value, NUMPY_INTEGER) and type(value) is not NUMPY_SPAN):
+    return number_of_numpy(value)
+
+
+cdef double number_of_numpy(value) except? -1:
+    if isinstance(value, float) or is_numpy_integer(value):
         return <double> value
-    return NOT_PLAIN
+    return float(str(value)) if type(value) is NUMPY_FLOAT32 else NOT_PLAIN  # as in a table, it is the number that it prints as
+
+
+cdef inline bint is_numpy_integer(value) except -1:
+    return isinstance(value, NUMPY_INTEGER) and type(value) is not NUMPY_SPAN
 
 
 cdef inline int64_t nanoseconds_of(double seconds) noexcept:
@@ -30,31 +43,41 @@ cdef inline double seconds_of(int64_t time_ns) noexcept:
 
 
 cdef inline int64_t read_span(OpenLoop run, str column, value, double seconds_min) except? -2:
+    """Return a duration or a time limit in nanoseconds, or NEVER."""
     if value is None:
         return NEVER
     cdef double seconds = plain_number(value)
+    if seconds_min <= seconds < SPAN_SECONDS_MAX:
+        return nanoseconds_of(seconds)
     if seconds_min <= seconds < YEAR_SECONDS and seconds == rint(seconds):
         return <int64_t> seconds * SECOND
-    return nanoseconds_of(seconds) if seconds_min <= seconds < SPAN_SECONDS_MAX else <int64_t> run.read_cell(column, value)
+    return run.read_cell(column, value)
 
 
 cdef inline int64_t read_amount(OpenLoop run, str column, value, double unit, double amount_min) except -1:
+    """Return millicores or bytes. ``unit`` is how many of them a 1 stands for, and the usual range begins at ``amount_min``."""
     if value is None:
         return 0
     cdef double amount = plain_number(value) * unit
-    if amount and not amount_min <= amount < amount_min * 2.0**24:
+    if amount and not amount_min <= amount < amount_min * USUAL_AMOUNT_RANGE:
         return run.read_cell(column, value)
     cdef double nearest = rint(amount)
     return <int64_t> (nearest if fabs(amount - nearest) <= AMOUNT_TOLERANCE * amount else ceil(amount))
 
 
 cdef inline int64_t read_size(OpenLoop run, value) except -1:
-    cdef double size = 1 if value is None else plain_number(value)
+    if value is None:
+        return 1
+    cdef double size = plain_number(value)
     return <int64_t> size if 1 <= size < 2**20 and size == rint(size) else <int64_t> run.read_cell("instances", value)
 
 
 cdef int64_t read_time(OpenLoop run, str name, value) except -1:
-    """Return a time that has not passed. Another clock may have more digits than nanoseconds have, or fewer."""
+    """Return a time in nanoseconds, which is now or later.
+
+    A time has passed only if it is earlier both as a float and in nanoseconds. The clock of another simulator may have more digits than
+    those, and after a year a float has fewer.
+    """
     cdef double seconds = plain_number(value)
     cdef int64_t time_ns
     if 0 <= seconds < 100 * YEAR_SECONDS:
@@ -62,40 +85,69 @@ cdef int64_t read_time(OpenLoop run, str name, value) except -1:
     else:
         time_ns = run.read_time(name, value)
         seconds = seconds_of(time_ns)
-    if seconds < seconds_of(run.now_ns) and time_ns < run.now_ns:
-        raise ValueError(f"{name} is {value!r}, which has passed; expected {seconds_of(run.now_ns)!r} or later")
-    return run.now_ns if seconds == seconds_of(run.now_ns) else max(time_ns, run.now_ns)
+    cdef double now_seconds = seconds_of(run.now_ns)
+    if seconds < now_seconds and time_ns < run.now_ns:
+        raise ValueError(f"{name} is {value!r}, which has passed; expected {now_seconds!r} or later")
+    return run.now_ns if seconds == now_seconds else max(time_ns, run.now_ns)
 
 
 cdef Py_ssize_t read_kind(OpenLoop run, const int64_t *job, dict columns) except -1:
-    key = (job[<int> JOB_DURATION_NS] < 0, job[<int> JOB_SIZE] > 1, *columns.items())
+    """Return the number of a job's kind. ``columns`` are those that ``submit`` does not name."""
+    cdef bint is_endless = job[<int> JOB_DURATION_NS] < 0
+    cdef bint has_several_pods = job[<int> JOB_SIZE] > 1
+    key = (is_endless, has_several_pods, *columns.items(), *[type(value) for value in columns.values()])  # a table tells 1 from True
     try:
-        return run.kind_numbers[key]
-    except (KeyError, TypeError):  # a value such as a dict of labels cannot be hashed
-        pass
-    return run.read_kind(key)
+        number = run.kind_numbers.get(key)
+    except TypeError:  # a value such as a dict of labels cannot be hashed
+        return run.read_kind(is_endless, has_several_pods, columns)
+    if number is None:
+        number = run.kind_numbers[key] = run.read_kind(is_endless, has_several_pods, columns)
+    return number
 
 
 cdef Py_ssize_t read_owner(OpenLoop run, owner) except -1:
-    number = run.owner_numbers.get(owner) if type(owner) is str else None
-    return run.read_owner(owner) if number is None else number
+    """Return the number of an owner. Only strings and integers are cached, since equal values of other types may mean other owners."""
+    if not (isinstance(owner, str) or type(owner) is int or is_numpy_integer(owner)):
+        return run.read_owner(owner)
+    number = run.owner_numbers.get(owner)
+    if number is None:
+        number = run.owner_numbers[owner] = run.read_owner(owner)
+    return number
 
 
 cdef inline int make_room_for(OpenLoop run, const int64_t *job) except -1:
     """Change to a new loop if the present one cannot take a job."""
     cdef bint lacks_room = run.job_count == run.job_SF.shape[0] or run.pod_count + job[<int> JOB_SIZE] > run.pod_capacity
-    if lacks_room or (job[<int> JOB_SIZE] > 1 and run.loop.view.has_single_pods):
+    cdef bint is_first_with_several_pods = job[<int> JOB_SIZE] > 1 and run.loop.view.has_single_pods
+    if lacks_room or is_first_with_several_pods:
         run.grow(job[<int> JOB_SIZE])
     if run.loop.keeps_arrival_order and not run.suits_shortcut(job):
         run.leave_shortcut()
 
 
 cdef inline OpenLoop idle_run(TakesJobs replay):
+    """Return the run of a replay that takes jobs. Raises RuntimeError unless the caller may use it now."""
     if replay._open_run is None:
         raise RuntimeError("only a replay with decisions=None takes jobs; with other decisions, call step")
     if replay._open_run.is_running:
         raise RuntimeError("the replay is running, or an exception has interrupted it; call reset to start again")
     return replay._open_run
+
+
+cdef inline list take_ended_numbers(OpenLoop run):
+    """Return the numbers of the jobs that have ended since the last call, in ascending order."""
+    cdef Fifo *ends = &run.loop.feed.job_ends
+    cdef JobEnd end
+    if not ends.count:
+        return []
+    take(ends, &end)
+    cdef list numbers = [run.number_J[end.job]]  # usually the only one, and growing an empty list costs more
+    if ends.count:
+        while ends.count:
+            take(ends, &end)
+            numbers.append(run.number_J[end.job])
+        numbers.sort()
+    return numbers
 
 
 @cython.auto_pickle(False)
@@ -121,7 +173,8 @@ cdef class TakesJobs:
         """
         cdef OpenLoop run = idle_run(self)
         cdef int64_t job[<int> JOB_FIELD_COUNT]
-        job[<int> JOB_ARRIVAL_NS] = max(run.now_ns if arrival is None else read_time(run, "arrival", arrival), run.closed_ns + 1)
+        cdef int64_t arrival_ns = run.now_ns if arrival is None else read_time(run, "arrival", arrival)
+        job[<int> JOB_ARRIVAL_NS] = max(arrival_ns, run.closed_ns + 1)  # an instant that is closed takes no more jobs
         job[<int> JOB_DURATION_NS] = read_span(run, "duration", duration, seconds_min=0)
         job[<int> JOB_LIMIT_NS] = read_span(run, "time_limit", time_limit, seconds_min=1)
         job[<int> JOB_CPU] = read_amount(run, "cpu", cpu, unit=1000, amount_min=1)
@@ -131,16 +184,18 @@ cdef class TakesJobs:
         if name is not None:
             name = run.read_name(name)
         job[<int> JOB_OWNER] = 0 if owner is None else read_owner(run, owner)
-        job[<int> JOB_KIND] = read_kind(run, job, columns) if columns or job[<int> JOB_DURATION_NS] < 0 else 0
+        cdef bint is_plain = not columns and job[<int> JOB_DURATION_NS] >= 0
+        job[<int> JOB_KIND] = 0 if is_plain else read_kind(run, job, columns)
         make_room_for(run, job)
 
+        # Nothing can refuse the job from here on.
         cdef Py_ssize_t number = run.job_count
         push[Exit](&run.future, Exit(job[<int> JOB_ARRIVAL_NS], number, NULL))
         memcpy(&run.job_SF[number, 0], job, sizeof(job))
         run.job_count += 1
         run.pod_count += job[<int> JOB_SIZE]
         if name is not None:
-            run.set_name(number, name)
+            run.names.choose(number, name)
         return number
 
     def advance(self, until=None):
@@ -150,19 +205,12 @@ cdef class TakesJobs:
         """
         cdef OpenLoop run = idle_run(self)
         cdef int64_t until_ns = NO_TIME if until is None or plain_number(until) == INFINITY else read_time(run, "until", until)
-        cdef list numbers = []
-        cdef JobEnd end
         if until_ns == run.now_ns or (until_ns == NO_TIME and run.loop.ended_count == run.job_count):
-            return numbers
+            return []
         run.is_running = True
         run.run_to_ends(until_ns)
         run.is_running = False
-        while run.loop.feed.job_ends.count:
-            take(&run.loop.feed.job_ends, &end)
-            numbers.append(run.number_J[end.job])
-        if len(numbers) > 1:
-            numbers.sort()
-        return numbers
+        return take_ended_numbers(run)
 
     @property
     def next_time(self):
@@ -174,6 +222,6 @@ cdef class TakesJobs:
         if run.is_held or time_ns != run.loop.kubelets.exit_ns:  # ``advance`` stops before such an instant
             time_ns += 1
         cdef double seconds = seconds_of(time_ns)
-        while nanoseconds_of(seconds) < time_ns or seconds <= seconds_of(run.now_ns):
+        while nanoseconds_of(seconds) < time_ns or seconds <= seconds_of(run.now_ns):  # a late float is too coarse for a nanosecond
             seconds = nextafter(seconds, INFINITY)
         return seconds

@@ -2,9 +2,9 @@
 
 The order is by priority, by the fair shares of the owners if there are any, by a fixed time such as the duration, and by arrival.
 
-A *lane* has the members with one priority, owner, partition and class of size. A new share changes nothing within a lane, so each is a
-search tree, a treap. Each subtree has the minimum of its jobs' profiles, by which the filter rules them out together. The next job is the
-best of those that the lanes offer.
+A *lane* has the members with one owner, partition and class of size. A new share changes nothing within a lane, so each is a search tree,
+a treap. Each subtree has the minimum of its jobs' *profiles* (job_filter.pyx), by which the filter rules them out together. The next job is
+the best of those that the lanes offer. With shares, each priority has its own lanes, since a share counts only between equal priorities.
 
 Array suffixes: J jobs, O owners, X columns of a profile, Q members.
 """
@@ -40,13 +40,14 @@ cdef struct Key:  # the higher priority goes first, and then the lower value of 
 
 
 cdef struct Member:  # a job in the tree of its lane
+    int64_t priority
     double seconds
     int32_t left, right
     int32_t lane
 
 
 cdef struct Lane:
-    int64_t priority
+    int64_t priority          # of all its members if there are shares, and otherwise 0
     int32_t owner, partition  # SEVERAL if they do not matter
     int32_t root
     int32_t position    # in ``filled_lanes``
@@ -56,7 +57,7 @@ cdef struct Lane:
 
 @cython.final
 cdef class LaneOrder(Order):
-    """Jobs may join only between two decisions.
+    """The waiting jobs, which are its *members*. A job may join only between two decisions.
 
     Args:
         job_filter: Rules out jobs that cannot start.
@@ -71,13 +72,13 @@ cdef class LaneOrder(Order):
     cdef Member *member_J
     cdef int64_t *minimum_JX     # of the subtree under each member
     cdef Py_ssize_t member_count
-    cdef dict lane_numbers
+    cdef dict lane_numbers       # the index in ``lanes``, by priority, owner, partition and class of size
     cdef Lane *lanes
     cdef int32_t *filled_lanes   # those that have members
     cdef Py_ssize_t filled_count
     cdef int64_t scan            # grows whenever the cursors become invalid
     cdef Key last_key            # that of the last job that was taken since ``rewind``, at that moment
-    cdef Py_ssize_t last_owner
+    cdef Py_ssize_t last_owner   # its owner
 
     def __init__(self, JobFilter job_filter not None, Jobs jobs not None, int measure, FairShares shares):
         cdef Py_ssize_t count = job_filter.size_JX.shape[0]
@@ -105,6 +106,7 @@ cdef class LaneOrder(Order):
         if self.is_member_J[job]:
             leave(self, job)
         elif is_member:
+            self.member_J[job].priority = self.jobs.priority_J[job]
             self.member_J[job].seconds = self.jobs.mean_seconds(job, self.measure)
             self.member_J[job].lane = lane_of(self, job)
             self.has_joined = self.shares is not None
@@ -117,7 +119,7 @@ cdef class LaneOrder(Order):
         cdef float old_share = 0
         if self.shares is not None:
             self.shares.advance(now_ns)
-            while self.shares.update_held_share(&old_share) >= 0:
+            while self.shares.update_held_share(&old_share) >= 0:  # each call updates one owner
                 pass
         self.has_joined = False
         return self.rewind()
@@ -186,7 +188,7 @@ cdef class LaneOrder(Order):
 # ---- keys ------------------------------------------------------------------------------------------------------------------------
 
 cdef inline Key key_of(LaneOrder self, const Lane *lane, Py_ssize_t job) noexcept:
-    cdef Key key = Key(lane.priority, 0, 0, self.member_J[job].seconds, job)
+    cdef Key key = Key(self.member_J[job].priority, 0, 0, self.member_J[job].seconds, job)
     if self.shares is not None:
         key.used_share = self.shares.used_share(lane.owner) if self.shares.counts_usage else 0
         key.held_share = self.shares.accounts[lane.owner].held_share
@@ -227,7 +229,7 @@ cdef Key *write_keys(LaneOrder self, const Lane *lane, Py_ssize_t job, Key *keys
 
 
 cdef bint swaps_jobs(LaneOrder self, Py_ssize_t owner, float old_share) noexcept:
-    """Return whether an owner's new share has changed the order of two members."""
+    """Return whether an owner's new share has changed the order of two members. Comparing the ends of their lanes is enough."""
     cdef int32_t number, other_number
     cdef Lane *lane
     cdef Lane *other
@@ -256,16 +258,19 @@ cdef inline bint is_swapped(LaneOrder self, Lane *lane, Py_ssize_t job, float ol
 # ---- lanes -----------------------------------------------------------------------------------------------------------------------
 
 cdef Py_ssize_t lane_of(LaneOrder self, Py_ssize_t job) except -1:
-    cdef Lane lane = Lane(self.jobs.priority_J[job], SEVERAL, SEVERAL, NO_JOB, 0, NO_JOB, 0)
+    cdef Lane lane = Lane(priority=0, owner=SEVERAL, partition=SEVERAL, root=NO_JOB, position=0, cursor=NO_JOB, scan=0)
     cdef const int64_t *size_X
+    cdef uint64_t total_cpu
     cdef int size_class = 0
     if self.shares is not None:
+        lane.priority = self.jobs.priority_J[job]
         lane.owner = self.shares.holdings.owner_J[job]
     elif self.job_filter.quota is not None:
         lane.owner = self.job_filter.quota.owner_J[job]
     if self.job_filter.size_width:  # the minimum of similar jobs rules out more of them
         size_X = self.job_filter.profile_of(job)
-        size_class = leading_zeros(<uint64_t> size_X[<int> POD_COUNT] * size_X[<int> REQUESTS] | 1)
+        total_cpu = <uint64_t> size_X[<int> POD_COUNT] * size_X[<int> REQUESTS]
+        size_class = leading_zeros(total_cpu | 1)  # one class for each power of two
         lane.partition = partition_of(self.job_filter.resources, job)
     cdef Py_ssize_t count = len(self.lane_numbers)
     cdef Py_ssize_t number = self.lane_numbers.setdefault((lane.priority, lane.owner, lane.partition, size_class), count)
@@ -300,6 +305,8 @@ cdef void leave(LaneOrder self, Py_ssize_t job) noexcept:
 # ---- the tree of a lane. The functions that change a subtree return its new root ------------------------------------------------
 
 cdef inline bint is_earlier(LaneOrder self, Py_ssize_t job, Py_ssize_t other) noexcept:
+    if self.member_J[job].priority != self.member_J[other].priority:
+        return self.member_J[job].priority > self.member_J[other].priority
     if self.member_J[job].seconds != self.member_J[other].seconds:
         return self.member_J[job].seconds < self.member_J[other].seconds
     return job < other

@@ -11,7 +11,7 @@ results for a template, in which ``open_N`` marks the allowed nodes. The *kernel
 """
 
 from collections.abc import Hashable, Sequence
-from functools import partial
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import numpy as np
@@ -29,6 +29,7 @@ from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.arrays.supported import Unsupported, check_profile
 from kubesim.studies.replay.direct.fixed_nodes import TIES
 from kubesim.studies.replay.direct.player import origin_ns_of
+from kubesim.studies.replay.open_trace import OpenTrace
 from kubesim.studies.replay.trace_pods import SPEC_DEFAULTS
 from kubesim.workload.traces.trace import IMAGE, Template, Trace
 
@@ -41,7 +42,7 @@ class TemplateInfo(NamedTuple):
 
     mask: int  # the index of its mask
     priority: int
-    priority_rank: int  # the position of that priority among those of the trace; 0 for the lowest
+    priority_rank: int  # the position of that priority among those of the trace, from 0. A run that takes jobs leaves gaps
     may_preempt: bool
     gpu_share: int  # the thousandths of one GPU that it requests
 
@@ -143,6 +144,8 @@ def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, 
     priorities = sorted({template.spec.get("priority", 0) for template in trace.templates})
     ranks = {priority: rank for rank, priority in enumerate(priorities)}
     masks, mask_T = _find_masks(plan, engine, profile, trace.templates)
+    if isinstance(trace, OpenTrace):
+        masks += [masks[0]] * trace.spare_mask_count  # see ``replace_mask``
     numbers: dict[TemplateInfo, int] = {}  # templates that differ only in what the scheduler ignores share one info
     info_T = []
     for template, mask in zip(trace.templates, mask_T):
@@ -211,16 +214,28 @@ def _set_masks(plan: Plan, masks: list[Mask]) -> None:
     plan.classes_N = classes_N
 
 
+def replace_mask(plan: Plan, number: int, mask: Mask) -> None:
+    """Fill a spare mask of an ``OpenTrace``. It began as a plain job's and only loses rows, so ``classes_N`` stays a valid bound."""
+    assert isinstance(plan.cause_of, _WaitReasons)
+    plan.allowed_MB.base[number] = mask.allowed_B
+    plan.cause_of.mask_reasons_M[number] = mask.reasons
+
+
 def _set_wait_reasons(plan: Plan, masks: list[Mask], trace: Trace) -> None:
     """Give the plan the function that puts into words why a Pod fits nowhere."""
     # What any other node can lack, in the order of the loop's columns.
     shortages = [*(f"Insufficient {name}" for name in trace.resources), "Too many pods", PlainProfile.no_gpu_reason]
-    plan.cause_of = partial(_cause_of, [mask.reasons for mask in masks], shortages)
+    plan.cause_of = _WaitReasons([mask.reasons for mask in masks], shortages)
 
 
-def _cause_of(mask_reasons_M: list[list[str]], shortages: list[str], mask: int, bits: int) -> str:
-    """Return the wait reason of a Pod that its mask keeps off some nodes. ``bits`` says which of the ``shortages`` the others have."""
-    reasons = mask_reasons_M[mask] + [text for bit, text in enumerate(shortages) if bits >> bit & 1]
-    # ``cause`` reads a message of the scheduler, and drops its counts.
-    counted_reasons = ", ".join(f"1 {reason}" for reason in reasons)
-    return cause(f"0/1 nodes are available: {counted_reasons}.")
+@dataclass
+class _WaitReasons:
+    mask_reasons_M: list[list[str]]
+    shortages: list[str]
+
+    def __call__(self, mask: int, bits: int) -> str:
+        """Return the wait reason of a Pod that its mask keeps off some nodes. ``bits`` says which of the ``shortages`` the others have."""
+        reasons = self.mask_reasons_M[mask] + [text for bit, text in enumerate(self.shortages) if bits >> bit & 1]
+        # ``cause`` reads a message of the scheduler, and drops its counts.
+        counted_reasons = ", ".join(f"1 {reason}" for reason in reasons)
+        return cause(f"0/1 nodes are available: {counted_reasons}.")

@@ -17,6 +17,7 @@ from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.intake import DerivedArrays
 from kubesim.studies.replay.direct.fixed_nodes import CapacityReading
+from kubesim.studies.replay.open_trace import OpenTrace
 from kubesim.studies.replay.player import Player
 from kubesim.workload.traces.tables.frame import combinations
 
@@ -48,8 +49,13 @@ class NodeCapacity:
         self.mask_J: Ints = derived.by_template(self._mask_T.__getitem__)
         self.arrived_masks: list[int] | None = None
         self._open_to_arrived = (0, np.zeros(0, bool))  # how many of those masks are in the array, and which nodes they have
-        key = (resource_names, specs)
-        shared = player.shared_nodes
+        self._read_or_restore(key=(resource_names, specs))
+        self._next_spare_mask = len(specs)
+        if isinstance(player.trace, OpenTrace) and player.trace.spare_mask_count:
+            self._append_spare_masks(player.trace.spare_mask_count)
+
+    def _read_or_restore(self, key: tuple[list[str], list[str]]) -> None:
+        shared = self._player.shared_nodes
         if shared is not None and shared.capacity is not None and shared.capacity.key == key:
             self._restore(shared.capacity)
             return
@@ -73,6 +79,22 @@ class NodeCapacity:
         self._peak_NR = self.size_NC
         self._ever_allowed_MN = self.allowed_MN
         self.refresh()
+
+    def _append_spare_masks(self, count: int) -> None:
+        """Make room for ``add_template``. A submitted job may use no other nodes than a plain one, so it can join that partition."""
+        plain_masks = np.full(count, self._mask_T[0])
+        self.allowed_MN = np.concatenate([self.allowed_MN, self.allowed_MN[plain_masks]])
+        self.partition_M = np.concatenate([self.partition_M, self.partition_M[plain_masks]])
+
+    def add_template(self, allowed_N: Bools) -> None:
+        """Note that an ``OpenTrace`` gets a further template, which takes a spare mask with these nodes."""
+        self.allowed_MN[self._next_spare_mask] = allowed_N
+        self._mask_T.append(self._next_spare_mask)
+        self._next_spare_mask += 1
+
+    def add_template_like(self, template: int) -> None:
+        """Note that an ``OpenTrace`` gets a further template, which allows the same nodes as an earlier one."""
+        self._mask_T.append(self._mask_T[template])
 
     @cached_property
     def _sample_pods(self) -> list[PodInfo]:

@@ -15,6 +15,7 @@ from kubesim.api.gpus import WHOLE
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
 from kubesim.studies.replay.batch.intake import ALL_GPUS, DerivedArrays
+from kubesim.studies.replay.open_trace import OpenTrace
 from kubesim.workload.traces.trace import NEVER, Trace
 
 
@@ -89,7 +90,7 @@ class JobColumns:
     def extra_column_J(self, header: str) -> NDArray[Any]:
         """Return an extra column of the trace's file, one that does not describe the Pods. Raises KeyError if it does not exist."""
         if header not in self._extra_columns:
-            self._extra_columns[header] = self.trace.column(header)
+            self._extra_columns[header] = _extra_column(self.trace, self.derived, header)
             self.read.add(header)
         return self._extra_columns[header]
 
@@ -129,6 +130,14 @@ def _strings(trace: Trace, name: str, jobs: slice) -> NDArray[np.object_]:
     if name == "owner":
         return np.array([trace.owners[owner] for owner in trace.owner_J[jobs].tolist()], object)
     return np.array([trace.job_name(job) for job in range(jobs.start, jobs.stop)], object)
+
+
+def _extra_column(trace: Trace, derived: DerivedArrays, header: str) -> NDArray[Any]:
+    values: NDArray[Any] = trace.column(header)
+    if not isinstance(trace, OpenTrace):
+        return values
+    number_J = trace.number_J
+    return derived.by_function(lambda jobs: values[number_J[jobs]])
 
 
 def _requests(derived: DerivedArrays, resource: str) -> NDArray[Any]:

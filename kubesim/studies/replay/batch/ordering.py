@@ -84,9 +84,13 @@ def share_order(columns: JobColumns, queue: BatchQueue, shares: FairShares, node
     return ShareOrder(tree, lane_J, columns.priority_J, shares)
 
 
-def open_order(trace: Trace, queue: BatchQueue, jobs: Jobs, nodes: QueueNodes, shares: FairShares | None, limits: QuotaLimits) -> Order:
+def open_order(
+    trace: Trace, queue: BatchQueue, jobs: Jobs, keys: SortKeys, nodes: QueueNodes, shares: FairShares | None, limits: QuotaLimits
+) -> Order:
     """Return the order of jobs that are submitted during the run, so that their ranks are not known in advance."""
     job_filter, _ = _job_filter(trace, queue, nodes, limits)
+    if callable(queue.rank):  # a ``RankLog`` reads the whole order of each call
+        return RankedOrder(job_filter, jobs, keys.source())
     measure = {**MEASURES, "sjf": DURATION}.get(str(queue.rank), NOTHING)
     if queue.suspend or queue.rank in MEASURES:
         return RankedOrder(job_filter, jobs, measure)

@@ -82,7 +82,7 @@ class QueueParts(NamedTuple):
     def _order(self, heads: OwnerHeads | None = None) -> Order:
         limits = QuotaLimits(self.quota, heads)
         if isinstance(self.player.trace, OpenTrace):
-            return open_order(self.player.trace, self.queue, self.jobs, self.nodes, self.shares, limits)
+            return open_order(self.player.trace, self.queue, self.jobs, self.keys, self.nodes, self.shares, limits)
         if self.shares is not None:
             return share_order(self.columns, self.queue, self.shares, self.nodes, limits)
         return queue_order(self.player, self.queue, self.jobs, self.keys, self.nodes, limits)

@@ -5,6 +5,7 @@ R resources, F fields.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -15,6 +16,7 @@ from kubesim.api.resources import CPU, MEMORY
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.gangs import unordered_gang_warnings
 from kubesim.studies.replay.submissions.cells import Kind
+from kubesim.workload.traces.tables import Cells, Frame, combinations
 from kubesim.workload.traces.trace import NEVER, Trace
 
 
@@ -56,8 +58,8 @@ def refusal(cause: str) -> ValueError:
 
 def given_kinds(given: Trace) -> tuple[list[Kind], Ints]:
     """Return the kinds of the given jobs, without their requests, and each job's index among them."""
-    codes, kind_S = np.unique(2 * given.template_J.astype(np.int64) + given.gang_J, return_inverse=True)
-    return [Kind(given.templates[code // 2], bool(code % 2), {}) for code in codes.tolist()], kind_S
+    kind_S, first_jobs = combinations([given.template_J, given.gang_J], given.job_count)
+    return [Kind(given.templates[given.template_J[job]], bool(given.gang_J[job]), {}) for job in first_jobs], kind_S
 
 
 def write_given(job_SF: Ints, given: Trace, kind_S: Ints, owner_S: Ints) -> None:
@@ -101,25 +103,23 @@ def job_columns(job_FJ: Ints, kinds: Sequence[Kind], kind_KF: Ints, owners: Sequ
 
 def _used(values: Sequence[Any], value_J: Ints) -> tuple[list[Any], Ints]:
     """Return the distinct values that some job has, and each job's index among them."""
-    used = np.flatnonzero(np.bincount(value_J)).tolist()
-    texts = [repr(values[index]) for index in used]
-    distinct = dict(zip(texts, map(values.__getitem__, used)))
-    positions = {text: position for position, text in enumerate(distinct)}
     new_indexes = np.zeros(len(values), np.int64)
-    new_indexes[used] = [positions[text] for text in texts]
-    return list(distinct.values()), new_indexes[value_J]
+    index_by_text: dict[str, int] = {}  # templates cannot be hashed
+    distinct: list[Any] = []
+    for index in np.flatnonzero(np.bincount(value_J)).tolist():
+        text = repr(values[index])
+        if text not in index_by_text:
+            index_by_text[text] = len(distinct)
+            distinct.append(values[index])
+        new_indexes[index] = index_by_text[text]
+    return distinct, new_indexes[value_J]
 
 
-def job_names(number_J: Ints, names: Mapping[int, str]) -> Any:
-    """Return ``Trace.name_J``. ``names`` has those that the caller has chosen, by number. A default name gives way to them."""
-    if not names:
-        return number_J + 1
-    taken = set(names.values())
-
-    def default_name(number: int) -> str:
-        name = f"pod-{number + 1}"
-        while name in taken:
-            name += "-1"
-        return name
-
-    return np.array([names.get(number) or default_name(number) for number in number_J.tolist()], object)
+def extra_columns(given: Trace, job_count: int) -> tuple[Frame, Ints]:
+    """Return the given trace's ``others`` with a further, empty row, and the row of each job by number. Submitted jobs have that one."""
+    assert given.others is not None
+    empty_row = len(given.others)
+    cells = {header: Cells.concatenated([column, Cells.of([None])]) for header, column in given.others.cells.items()}
+    row_S = np.full(job_count, empty_row)
+    row_S[: given.job_count] = given.row_J
+    return replace(given.others, cells=cells, lines=np.broadcast_to(0, empty_row + 1)), row_S

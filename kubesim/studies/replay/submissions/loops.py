@@ -10,6 +10,7 @@ from kubesim.studies.replay.arrays.player import ArrayPlayer
 from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, read_queue
 from kubesim.studies.replay.batch.quotas import WILDCARD_OWNER, read_quotas
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
+from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.studies.replay.open_trace import Layout
 from kubesim.studies.replay.restart_cost import is_header
 from kubesim.studies.replay.run_factory import RunFactory
@@ -19,7 +20,7 @@ from kubesim.workload.traces.trace import Trace
 
 
 class FirstStart(NamedTuple):
-    """How a run without given jobs has begun. The next can begin so without checks, and overwrite the same trace."""
+    """The first loop of a run without given jobs. After ``reset``, the next run starts from this, and overwrites the same trace."""
 
     layout: Layout
     workload: Workload
@@ -36,11 +37,11 @@ class FirstStart(NamedTuple):
 
 
 class LoopFactory:
-    """Serves the runs that begin with one workload, whose trace may be None.
+    """Starts the loops of all runs that begin with one workload. Its trace has the *given* jobs, or is None.
 
     Attributes:
         config: The configuration of the last loop.
-        named_owners: Those that the queue has a weight or a quota for.
+        named_owners: The owners that the queue has a weight or a quota for.
     """
 
     config: ClusterConfig
@@ -51,10 +52,15 @@ class LoopFactory:
         self.named_owners = named_owners
         self._first_start: FirstStart | None = None
 
+    @property
+    def has_rank_function(self) -> bool:
+        """Whether a function of the user's orders the batch queue."""
+        return isinstance(self.config, ReplayConfig) and isinstance(self.config.queue, BatchQueue) and callable(self.config.queue.rank)
+
     def start(self, layout: Layout, given: Trace | None, seed: SupportsIndex, is_first: bool) -> Run:
         """Return a run on the array loop. ``given`` has the jobs that it begins with. Raises ValueError.
 
-        ``is_first`` says that it is the first loop of its run, and that the earlier run is over.
+        ``is_first`` says that this is the first loop of a run. No other loop is in use then, so the trace of an earlier one can be reused.
         """
         first = self._first_start
         if first is not None and is_first and type(seed) is int and 0 <= seed <= SEED_MAX and first.layout == layout:
@@ -88,7 +94,7 @@ def check_options(options: Mapping[str, Any]) -> list[str]:
         'borrowing beside quotas for "*", which later owners would lend': WILDCARD_OWNER in quotas and options.get("borrowing"),
         "warm_start": options.get("warm_start"),
         "an Allocator as its queue": queue is not None and not isinstance(queue, BatchQueue),
-        "a function as its queue's order or rank": isinstance(queue, BatchQueue) and (callable(queue.order) or callable(queue.rank)),
+        "a function of one job as its queue; use BatchQueue(rank=...)": isinstance(queue, BatchQueue) and callable(queue.order),
         "a function or a column as its restart_cost": callable(restart_cost) or is_header(restart_cost),
     }
     for name, is_present in obstacles.items():

@@ -5,33 +5,37 @@ J jobs in order of arrival, K kinds, P Pods, R resources, N nodes, F fields.
 """
 
 from functools import partial
-from typing import Any, SupportsIndex
+from typing import Any, SupportsIndex, cast
 
 import numpy as np
 
 from kubesim._core.array_loop import loop as fields
 from kubesim._core.array_loop.loop import OpenLoop
+from kubesim._core.batch.rank_log import RankLog
 from kubesim.api.resources import CPU, MEMORY, PODS
 from kubesim.kernel.time import SECOND
 from kubesim.results import Results
 from kubesim.results.attempts import STATES, Attempts, State
 from kubesim.studies.prepared_run import Run
+from kubesim.studies.replay import open_trace
 from kubesim.studies.replay.amounts import resolve
 from kubesim.studies.replay.arrays.player import ArrayPlayer
 from kubesim.studies.replay.batch.quotas import WILDCARD_OWNER
 from kubesim.studies.replay.dispatch import ReplayConfig
-from kubesim.studies.replay.open_trace import Layout
+from kubesim.studies.replay.open_trace import Layout, OpenTrace
 from kubesim.studies.replay.play_again import play_again
 from kubesim.studies.replay.player import TIMEOUT_NS
 from kubesim.studies.replay.submissions import cells, jobs
 from kubesim.studies.replay.submissions.cells import Kind
 from kubesim.studies.replay.submissions.loops import LoopFactory
-from kubesim.studies.replay.submissions.templates import LoopTemplates
+from kubesim.studies.replay.submissions.names import JobNames
+from kubesim.studies.replay.submissions.templates import SpareTemplates, StandIns
 from kubesim.workload.traces.consistency import editable_copy
-from kubesim.workload.traces.trace import NEVER, PODS_MAX, Trace
+from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
 
 FIRST_CAPACITY = 1024  # shrinks to 1
 FIRST_OWNER_CAPACITY = 64  # shrinks to 1
+OWNER_GROWTH = 8
 FAST_GROWTH_MAX = 2**16  # a smaller capacity grows eightfold, and a larger one doubles
 COMPARED_FIELD_COUNT = 6  # of the log: the Pod, its times and its node
 
@@ -40,25 +44,28 @@ class OpenRun(OpenLoop):
     """Raises ValueError if the array loop cannot play the run. ``given`` has the jobs that it begins with."""
 
     player: ArrayPlayer
+    _spare_templates: SpareTemplates | None  # of the present loop
 
     def __init__(self, loops: LoopFactory, given: Trace | None, seed: SupportsIndex) -> None:
         self._loops = loops
         self._given = given
         self._seed = seed
         self._run: Run | None = None
-        self._answers: list[int] = []  # of a score function
-        self._reseeds: list[tuple[tuple[int, int, bool], int]] = []
-        self._names: dict[int, str] = {}  # by number, except the default ones
-        self._taken_names: set[str] = set()
+        # What a new loop needs in order to repeat the run without calling the user's code:
+        self._score_choices: list[int] = []
+        self._rank_log: RankLog | None = None
+        self._reseeds: list[tuple[tuple[int, int, bool], int]] = []  # the position and the seed of each branch
+
+        self.names = JobNames([] if given is None else given.job_names())
         self._owners = {name: number for number, name in enumerate(dict.fromkeys(["", *loops.named_owners]))}
         self.owner_numbers = {}
         self.kind_numbers = {}
-        plain = cells.read_kind(False, False)
-        self._kinds = [(plain, 0)]  # each with the number of its template in the loop. ``submit`` takes the first for the plain one
-        self._templates = LoopTemplates()
+        plain = cells.plain_kind()
+        self._kinds = [(plain, 0)]  # each with the number of its stand-in. ``submit`` takes the first for a job without further columns
+        self._stand_ins = StandIns(plain.template)
         self.job_SF = np.empty((FIRST_CAPACITY, fields.JOB_FIELD_COUNT), np.int64)
         self.given_PR = np.empty((0, 0), np.int64)
-        layout = Layout((plain.template,), (CPU, MEMORY), self._owners_with_room(FIRST_OWNER_CAPACITY), FIRST_CAPACITY, FIRST_CAPACITY)
+        layout = Layout((), (CPU, MEMORY), self._owners_with_room(FIRST_OWNER_CAPACITY), FIRST_CAPACITY, FIRST_CAPACITY)
         self._change_loop(layout if given is None else self._take_given(given, layout))
         if given is not None and self.player.keeps_arrival_order and not self.all_suit_shortcut():
             self.leave_shortcut()
@@ -67,28 +74,22 @@ class OpenRun(OpenLoop):
         """Submit the given jobs, and return the layout that they need."""
         jobs.check_given(given)
         kinds, kind_S = jobs.given_kinds(given)
-        templates = list(layout.templates)
-        for kind in kinds:
-            if (number := self._templates.find(kind.template, None)) is None:
-                number = len(templates)
-                self._templates.add(kind.template, number, None)
-                templates.append(kind.template)
-            self._kinds.append((kind, number))
-        owner_S = np.array([self._owners.setdefault(name, len(self._owners)) for name in given.owners])[given.owner_J]
-        self.job_SF = np.zeros((given.job_count + max(given.job_count, FIRST_CAPACITY), fields.JOB_FIELD_COUNT), np.int64)
-        jobs.write_given(np.asarray(self.job_SF), given, 1 + kind_S, owner_S)
+        first_kind = len(self._kinds)
+        self._kinds += [(kind, self._stand_ins.add(self._stand_ins.match(kind.template, None))) for kind in kinds]
+        owner_numbers = np.array([self._owners.setdefault(name, len(self._owners)) for name in given.owners])
+        job_capacity = given.job_count + max(given.job_count, FIRST_CAPACITY)
+        self.job_SF = np.zeros((job_capacity, fields.JOB_FIELD_COUNT), np.int64)
+        jobs.write_given(np.asarray(self.job_SF), given, first_kind + kind_S, owner_numbers[given.owner_J])
         self.job_count = given.job_count
         self.pod_count = given.pod_count
-        self._names = dict(enumerate(given.job_names()))
-        self._taken_names = set(self._names.values())
+        first_requests_PR = given.requests_PR[given.first_pod_J[given.job_P]]  # for each Pod, those of the first of its job
         return layout._replace(
-            templates=tuple(templates),
             resources=jobs.resources_with(given.resources),
             owners=self._owners_with_room(FIRST_OWNER_CAPACITY),
-            job_capacity=len(self.job_SF),
-            pod_capacity=len(self.job_SF) + 2 * (given.pod_count - given.job_count),
+            job_capacity=job_capacity,
+            pod_capacity=job_capacity + 2 * (given.pod_count - given.job_count),
             has_gangs=bool(given.gang_J.any()),
-            has_unequal_pods=bool((given.requests_PR != given.requests_PR[given.first_pod_J[given.job_P]]).any()),
+            has_unequal_pods=bool((given.requests_PR != first_requests_PR).any()),
         )
 
     # ---- what ``submit`` leaves to Python --------------------------------------------------------------------------------------
@@ -108,54 +109,52 @@ class OpenRun(OpenLoop):
     def read_name(self, value: object) -> str | None:
         """Return a name that no job has, or None for the default."""
         name = cells.read_name(value)
-        prefix, _, digits = name.partition("-")
-        number = int(digits) - 1 if prefix == "pod" and digits.isdecimal() and digits[0] != "0" else self.job_count
-        if name in self._taken_names or (number < self.job_count and number not in self._names):
+        if self.names.is_taken(name, self.job_count):
             raise ValueError(f"name is {value!r}, which another job has; expected a new name")
         return name or None
-
-    def set_name(self, number: int, name: str) -> None:
-        """Note the name of a job that has been taken."""
-        self._names[number] = name
-        self._taken_names.add(name)
 
     def read_owner(self, value: object) -> int:
         """Return the number of an owner."""
         name = cells.read_owner(value)
-        if name not in self._owners and len(self._owners) == len(self._layout.owners):
-            self._change_loop(self._layout._replace(owners=self._owners_with_room(7 * len(self._owners))))
-        number = self._owners.setdefault(name, len(self._owners))
-        if isinstance(value, str):
-            self.owner_numbers[value] = number
-        return number
+        if name not in self._owners:
+            if len(self._owners) == len(self._layout.owners):
+                self._change_loop(self._layout._replace(owners=self._owners_with_room((OWNER_GROWTH - 1) * len(self._owners))))
+            self._show_owner(name, len(self._owners))
+            self._owners[name] = len(self._owners)
+        return self._owners[name]
 
     def _owners_with_room(self, spare_count: int) -> tuple[str, ...]:
         return (*self._owners, *[WILDCARD_OWNER] * spare_count)  # an owner that comes later has the default weight and quota
 
-    def read_kind(self, key: tuple[Any, ...]) -> int:
-        """Return the number of a kind. ``key`` has the arguments of ``cells.read_kind``."""
-        text = repr(key)
+    def _show_owner(self, name: str, number: int) -> None:
+        """Write an owner's name into the loop's trace, where a rank function reads it."""
+        cast(list[str], self.player.trace.owners)[number] = name
+
+    def read_kind(self, is_endless: bool, has_several_pods: bool, columns: dict[str, Any]) -> int:
+        """Return the number of a kind. Its text serves as its key, since a value such as a dict of labels cannot be hashed."""
+        text = repr((is_endless, has_several_pods, columns))
         if text not in self.kind_numbers:
-            self._add_kind(cells.read_kind(*key))
+            self._add_kind(cells.read_kind(is_endless, has_several_pods, columns))
             self.kind_numbers[text] = len(self._kinds) - 1
-        if not any(isinstance(value, dict | list | set | np.ndarray) for _, value in key[2:]):
-            self.kind_numbers[key] = self.kind_numbers[text]
         return self.kind_numbers[text]
 
     def _add_kind(self, kind: Kind) -> None:
         layout = self._layout
-        number = self._templates.find(kind.template, self.player)
-        added = [] if number is not None else [kind.template, *self._templates.siblings(kind.template, self._loops.config.nodes)]
-        resources = jobs.resources_with([*layout.resources, *kind.requests])
-        if added or resources != layout.resources or kind.is_gang > layout.has_gangs:
-            has_gangs = kind.is_gang or layout.has_gangs
-            self._change_loop(layout._replace(templates=(*layout.templates, *added), resources=resources, has_gangs=has_gangs))
-        for new_number, template in enumerate(added, len(layout.templates)):
-            self._templates.add(template, new_number, self.player)
-        self._kinds.append((kind, len(layout.templates) if number is None else number))
+        if kind.requests.keys() - layout.resources or (kind.is_gang and not layout.has_gangs):
+            resources = jobs.resources_with([*layout.resources, *kind.requests])
+            layout = layout._replace(resources=resources, has_gangs=kind.is_gang or layout.has_gangs)
+        match = self._stand_ins.match(kind.template, self.player)
+        if match.number is not None:
+            if layout is not self._layout:
+                self._change_loop(layout)
+        elif layout is self._layout and self._spare_templates is not None and self._spare_templates.can_take(match):
+            self._spare_templates.add(match)
+        else:
+            self._change_loop(layout, kind.template)
+        self._kinds.append((kind, self._stand_ins.add(match)))
         if len(self._kinds) > len(self.kind_KF):
             self.kind_KF = np.concatenate([self.kind_KF, self.kind_KF])
-        np.asarray(self.kind_KF)[len(self._kinds) - 1] = self._kind_fields(*self._kinds[-1])
+        self.kind_KF.base[len(self._kinds) - 1] = self._kind_fields(*self._kinds[-1])
 
     def _kind_fields(self, kind: Kind, template: int) -> list[int]:
         return [template, kind.is_gang, *jobs.amounts_in_order(kind.requests, self._layout.resources[2:])]
@@ -167,8 +166,8 @@ class OpenRun(OpenLoop):
         job_capacity = self._layout.job_capacity
         if self.job_count == job_capacity:
             job_capacity = _grown(job_capacity)
-        further_count = self.pod_count + size - self.job_count - 1  # the Pods that are not the first of their job
-        self._change_loop(self._layout._replace(job_capacity=job_capacity, pod_capacity=job_capacity + _grown(further_count)))
+        further_pod_count = self.pod_count + size - self.job_count - 1  # the Pods that are not the first of their job
+        self._change_loop(self._layout._replace(job_capacity=job_capacity, pod_capacity=job_capacity + _grown(further_pod_count)))
 
     def leave_shortcut(self) -> None:
         """Change to a loop with a real batch queue, for a job that may wait for ever."""
@@ -176,19 +175,51 @@ class OpenRun(OpenLoop):
 
     # ---- changing the loop -----------------------------------------------------------------------------------------------------
 
-    def _change_loop(self, layout: Layout) -> None:
-        """Play the run again in a new loop. After a ValueError, the present one goes on."""
-        run = self._loops.start(layout, self._given, self._seed, is_first=self._run is None)
-        assert isinstance(run.player, ArrayPlayer)
+    def _change_loop(self, layout: Layout, *new_templates: Template) -> None:
+        """Play the run again in a new loop, which has all stand-ins and these templates. After a ValueError, the present one goes on."""
+        layout = layout._replace(templates=(*self._stand_ins.templates, *new_templates))
+        old_run = self._run
+        run = self._loops.start(layout, self._given, self._seed, is_first=old_run is None)
         position = self.position
-        past_FA = None if self._run is None else self.player.columns()[0][:COMPARED_FIELD_COUNT]
+        past_FA: Any = None if old_run is None else self._past()
+        self._use_layout(layout)
+        self._use_run(run)
+        if old_run is None:
+            return
+        if old_run.queues is not None and run.queues is not None:  # a rank function has read these, so they are not reported as ignored
+            run.queues.columns.read |= old_run.queues.columns.read
+        play_again(self.player.kernel, lambda position: self.play_to(*position), self._reseeds, position)
+        has_missed_calls = self._rank_log is not None and self._rank_log.is_repeating
+        if has_missed_calls or not np.array_equal(past_FA, self._past()):
+            raise RuntimeError("the new job has changed the past of this replay, which is a fault in kubesim; please report it")
+
+    def _past(self) -> Any:
+        """Return when and where each Pod has run so far."""
+        log_FA, _ = self.player.columns()
+        return log_FA[:COMPARED_FIELD_COUNT]
+
+    def _use_run(self, run: Run) -> None:
+        """Go back to time 0 in a new loop, and give it what this run has learnt and recorded."""
+        assert isinstance(run.player, ArrayPlayer)
         self._run = run
         self.player = run.player
-        self._use_layout(layout)
-        self.begin(self.player, None if self._loops.config.score is None else self._answers)
-        play_again(self.player.kernel, lambda position: self.play_to(*position), self._reseeds, position)
-        if past_FA is not None and not np.array_equal(past_FA, self.player.columns()[0][:COMPARED_FIELD_COUNT]):
-            raise RuntimeError("the new job has changed the past of this replay, which is a fault in kubesim; please report it")
+        self._complete_trace(cast(OpenTrace, run.player.trace))
+        queue = run.queues.queue if run.queues else None
+        self._spare_templates = None
+        if len(self._layout.templates) > open_trace.EXACT_VARIANTS_MAX:
+            self._spare_templates = SpareTemplates(run.player, queue.nodes.capacity if queue else None)
+        if queue and queue.strategy and self._loops.has_rank_function:
+            self._rank_log = self._rank_log or RankLog()
+            self._rank_log.take_over(queue.strategy, queue.state._holdings_read)
+        self.begin(self.player, None if self._loops.config.score is None else self._score_choices)
+
+    def _complete_trace(self, trace: OpenTrace) -> None:
+        """Add to a loop's trace what only a rank function reads: the names, the owners and the extra columns."""
+        trace.name_of = self.names.name_of
+        for name, number in self._owners.items():
+            self._show_owner(name, number)
+        if self._given is not None and self._given.others is not None:
+            trace.others, trace.row_J = jobs.extra_columns(self._given, trace.job_count)
 
     def _use_layout(self, layout: Layout) -> None:
         self._layout = layout
@@ -220,10 +251,14 @@ class OpenRun(OpenLoop):
         own = self.player.trace
         trace = Trace.from_columns(
             **columns, resources=own.resources, nodes=own.nodes, is_pod_per_core=own.is_pod_per_core, source=own.source,
-            line_J=number_J + 1, name_J=jobs.job_names(number_J, self._names),
+            line_J=number_J + 1, name_J=self.names.column(number_J),
         )  # fmt: skip
         if given is not None and given.after_E2 is not None:
-            trace.after_E2 = number_J.argsort()[given.after_E2]
+            index_S = number_J.argsort()
+            trace.after_E2 = index_S[given.after_E2]
+        if given is not None and given.others is not None:
+            trace.others, row_S = jobs.extra_columns(given, self.job_count)
+            trace.row_J = row_S[number_J]
         return editable_copy(trace)
 
     def job(self, number: int) -> dict[str, Any]:
@@ -249,7 +284,10 @@ class OpenRun(OpenLoop):
         free_N = allocatable_N - used_N
         name, _ = resolve(resource, trace)
         for pod, row in self.leaving_pods():
-            free_N[row] += trace.requests_PR[pod, trace.resources.index(name)] if name in trace.resources else name == PODS
+            if name in trace.resources:
+                free_N[row] += trace.requests_PR[pod, trace.resources.index(name)]
+            elif name == PODS:
+                free_N[row] += 1
         return free_N if unit == 1 else free_N / unit
 
     def results(self, is_idle: bool) -> Results:
@@ -260,7 +298,8 @@ class OpenRun(OpenLoop):
         if isinstance(self._loops.config, ReplayConfig) and trace.job_count:
             warnings += self._loops.config.queue_warnings(trace)
         run = self._run._replace(until_ns=None if is_idle else self.now_ns, warnings=warnings)
-        return self.read_with(trace, partial(run._pending_results, ()))._replace(pod_count=0).build()
+        pending = self.read_with(trace, partial(run._pending_results, ()))
+        return pending._replace(pod_count=0).build()  # with many Pods, ``build`` would collect garbage, but this run stays alive
 
 
 def _grown(count: int) -> int:

@@ -1,0 +1,6 @@
+from kubesim._core.batch.strategy import Strategy
+
+class RankLog:
+    @property
+    def is_repeating(self) -> bool: ...
+    def take_over(self, strategy: Strategy, holdings_read: set[str]) -> None: ...
