@@ -75,7 +75,7 @@ PLACES = {
     "pool": spawned(lambda check: ThreadPoolExecutor().submit(check)),
     "task": spawned(lambda check: asyncio.create_task(call(check))),
     "gather": spawned(lambda check: asyncio.gather(call(check), return_exceptions=True)),
-    "executor": spawned(lambda check: asyncio.get_running_loop().run_in_executor(None, check)),
+    "executor": spawned(lambda check: asyncio.get_running_loop().run_in_executor(None, func=check)),
     "callback": spawned(lambda check: asyncio.get_running_loop().call_later(1, check)),
     "log": spawned(logged),
     "kopf handler": in_kopf(lambda check: kopf.on.create("sites", errors=kopf.ErrorsMode.IGNORED)),

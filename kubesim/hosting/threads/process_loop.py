@@ -139,7 +139,7 @@ class ProcessLoop(SteppedLoop):
             timer.cancel()
         return timer
 
-    def run_in_executor(self, executor: Any, function: Any, *arguments: Any) -> Any:  # type: ignore[override]
+    def run_in_executor(self, executor: Any, func: Any, *arguments: Any) -> Any:  # type: ignore[override]
         """Make a call in another thread of the process. Of ``executor``, only the size counts."""
         future = self.create_future()
         if self.runtime.is_dead:
@@ -154,7 +154,7 @@ class ProcessLoop(SteppedLoop):
             if future.cancelled() or self.runtime.is_dead:
                 self.call_soon(self._executor_slots.release, executor)
             else:
-                thread = self._executor_threads.submit(partial(self._execute, executor, future, partial(function, *arguments)))
+                thread = self._executor_threads.submit(partial(self._execute, executor, future, partial(func, *arguments)))
                 thread.origin = origin
 
         self._executor_slots.acquire(executor, start)
