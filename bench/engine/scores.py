@@ -39,6 +39,7 @@ class Case(NamedTuple):
 
 CASES = {
     "Best fit: one job on 500 nodes": Case(500, 20_000),
+    "Best fit: one job on 5,000 nodes": Case(5000, 30_000),
     "Best fit with `per_node`: one job on 500 nodes": Case(500, 20_000, is_marked=True),
     "Best fit with `per_node`: one job on 5,000 nodes": Case(5000, 30_000, is_marked=True),
     "Best fit with `per_node`: one job on 20,000 nodes": Case(20_000, 60_000, is_marked=True),
