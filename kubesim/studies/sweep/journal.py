@@ -46,7 +46,7 @@ def recorded_inputs(records: Iterable[Record]) -> set[tuple[str, str]]:
 def open_journal(folder: Path, study: str, can_resume: Callable[[list[Record]], bool]) -> Iterator[Callable[[Record], None]]:
     """Create or reopen the output folder for the study whose hash is ``study``, and yield a function that appends a record.
 
-    ``can_resume`` gets the records so far, if there are any. If it returns false, they move to another file, and the journal starts anew.
+    ``can_resume`` gets the records so far, if there are any. If it returns false, they move to another file, and a new journal begins.
     Raises ValueError if the folder contains anything else, or another process is writing to it.
     """
     if not (folder / folders.MANIFEST).exists():
