@@ -29,7 +29,7 @@ from kubesim._core.batch.in_order cimport (
 )
 from kubesim._core.batch.jobs cimport WAITING, size_of, unit_count, unit_of
 from kubesim._core.batch.memory cimport reallocate
-from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, ON_ROWS, NodeResources, UnitRequest, are_alike, is_unequal
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, ON_ROWS, NodeResources, UnitRequest, is_unequal
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.partitions cimport Partition
 from kubesim._core.batch.quota_timeline cimport account_of
@@ -40,9 +40,9 @@ from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
 
-include "start_floors.pxi"
+include "start_bounds.pxi"
 include "rebooking.pxi"
-include "twins.pxi"
+include "equal_units.pxi"
 
 
 @cython.final
@@ -133,7 +133,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
         cdef Reservation *reservation
         cdef Py_ssize_t unit
         cdef int verdict
-        self.rebooking.floors.clear()
+        self.rebooking.bounds.clear()
         if self.follow_speeds() or (self.first_blocked >= 0 and self.must_preempt(self.first_blocked)):  # a start may have taken its room
             self.go_to_front()
         while self.phase != OVER and (reservation := self.next_reservation()) != NULL:
@@ -242,7 +242,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
         if verdict == NOWHERE:
             self.kept.hold(reservation, sign=1)
             self.kept.drop_from(self.cursor)
-            self.rebooking.floors.clear()
+            self.rebooking.bounds.clear()
         return verdict
 
     cdef int move(self, Reservation *reservation) except -1:
@@ -253,10 +253,10 @@ cdef class ConservativeStrategy(InOrderStrategy):
             verdict = self.start_anywhere(reservation)
         if verdict != NOWHERE:
             return verdict
-        cdef Py_ssize_t twin_count = count_twins(self.kept, self.cursor) if self.phase == SCANNING and not self.needs_scheduler else 0
+        cdef Py_ssize_t follower_count = count_followers(self.kept, self.cursor) if self.phase == SCANNING and not self.needs_scheduler else 0
         self.rebooking.book(reservation, self.cursor)
-        if twin_count:
-            lead_twins(self.kept, reservation, twin_count)
+        if follower_count:
+            move_followers(self.kept, reservation, follower_count)
         # The unit may have all it needs, except that the scheduler would choose a GPU that is reserved.
         if reservation.start_ns == self.timeline.now_ns + 1 and self.resources.request_like(reservation.unit, reservation.unit).gpu_milli:
             self.kept.hold(reservation, sign=-1)

@@ -219,7 +219,7 @@ cdef int64_t last_end(Forecast self, Py_ssize_t job) noexcept:
 cdef tuple first_packing(Forecast self, Py_ssize_t unit, const UnitRequest *lower, int64_t from_ns, int64_t before_ns):
     """Return the first start of a gang of unequal Pods and a row for each Pod, or ENDLESS and []."""
     cdef int64_t start_ns
-    if self.will_fit(unit):  # otherwise each change would be tried in vain
+    if self.will_fit(unit):  # otherwise the loop would try every change and find no start
         while (start_ns := first_start(self, unit, lower, from_ns, before_ns)) != ENDLESS:
             if rows := self.pack_from(unit, lower, start_ns):
                 return start_ns, rows

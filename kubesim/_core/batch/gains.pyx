@@ -20,6 +20,10 @@ cdef enum:  # powers of two
     SHAPE_SLOTS = 64  # shrinks to 2
 
 
+cdef struct SlideTests:  # what ``may_slide`` has found for one reservation; each field has the ``row_bit`` of some nodes
+    uint64_t tested_rows, sliding_rows
+
+
 @cython.final
 cdef class GainLog:
     """The latest gains. They are numbered from 0, and each reservation remembers how many it has seen."""
@@ -64,6 +68,7 @@ cdef class GainLog:
         """Return whether the gains from a number on may give a reservation an earlier start. If so, set where to search for it."""
         cdef const Gain *gain
         cdef int64_t number, start_ns, before_ns
+        cdef SlideTests slides = SlideTests(0, 0)
         if self.refusals == NULL:
             self.refusals = <Refusal *> zeroed(<size_t> SHAPE_SLOTS * <size_t> GAINS_MAX * sizeof(Refusal))
         cdef Refusal *refusals = self.refusals + (mover.shape & (<int> SHAPE_SLOTS - 1)) * <int> GAINS_MAX
@@ -76,7 +81,7 @@ cdef class GainLog:
             before_ns = min(gain.end_ns, mover.start_ns)
             if start_ns >= before_ns or not mover.pod.allowed_N[gain.row]:
                 continue
-            if not may_slide(self, mover, gain):
+            if not may_slide(self, mover, gain.row, &slides):
                 start_ns = max(start_ns, first_use(self, mover, gain, number, &refusals[number & (<int> GAINS_MAX - 1)]))
             if start_ns < before_ns:
                 self.from_ns = min(self.from_ns, start_ns)
@@ -86,11 +91,17 @@ cdef class GainLog:
         return self.nodes.row_count > 0
 
 
-cdef inline bint may_slide(GainLog self, const Mover *mover, const Gain *gain) noexcept:
-    """Return whether a reservation may start earlier on a gain's node by using its own room there, which the timeline shows as taken."""
-    if not mover.own_rows & row_bit(gain.row):
+cdef inline bint may_slide(GainLog self, const Mover *mover, int64_t row, SlideTests *tests) noexcept:
+    """Return whether a reservation may start earlier on a node by using its own room there, which the timeline shows as taken."""
+    cdef uint64_t bit = row_bit(row)
+    if not mover.own_rows & bit:
         return False
-    return self.search.first_on(gain.row, mover.pod, mover.start_ns - 1, length_ns=1, before_ns=mover.start_ns) != ENDLESS
+    if not tests.tested_rows & bit or self.search.resources.row_count > 64:  # with more nodes, several share a bit
+        tests.tested_rows |= bit
+        tests.sliding_rows &= ~bit
+        if self.search.first_on(row, mover.pod, mover.start_ns - 1, length_ns=1, before_ns=mover.start_ns) != ENDLESS:
+            tests.sliding_rows |= bit
+    return (tests.sliding_rows & bit) != 0
 
 
 cdef inline int64_t first_use(GainLog self, const Mover *mover, const Gain *gain, int64_t number, Refusal *refusal) noexcept:

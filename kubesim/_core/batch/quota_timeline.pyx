@@ -23,14 +23,49 @@ from kubesim._core.replay.position cimport ENDLESS
 import numpy as np
 
 
+cdef struct Gap:  # a time in which no unit of a job is reserved
+    int64_t start_ns, end_ns
+
+
 @cython.final
 cdef class Spans:
     """The reservations of one job's units, as the changes in how many of them run."""
 
-    cdef Track track
+    cdef Track track            # only its changes and its ``cursor`` are used
+    cdef int64_t running_count  # the sum of the changes before the cursor
 
     def __dealloc__(self):
         PyMem_Free(self.track.changes)
+
+    cdef int add(self, int64_t start_ns, int64_t end_ns, int64_t unit_count) except -1:
+        cdef int64_t one_unit = 1
+        self.seek(start_ns - 1)  # so that both changes are behind the cursor
+        add_change(&self.track, start_ns, &one_unit, unit_count, width=1)
+        return add_change(&self.track, end_ns, &one_unit, -unit_count, width=1)
+
+    cdef inline void seek(self, int64_t time_ns) noexcept:
+        """Move the cursor behind the changes up to a time."""
+        cdef Track *track = &self.track
+        while track.cursor and change_time(track, track.cursor - 1, 1) > time_ns:
+            track.cursor -= 1
+            self.running_count -= change_amounts(track, track.cursor, 1)[0]
+        while track.cursor < track.count and change_time(track, track.cursor, 1) <= time_ns:
+            self.running_count += change_amounts(track, track.cursor, 1)[0]
+            track.cursor += 1
+
+    cdef Gap first_gap(self, int64_t from_ns, int64_t until_ns) noexcept:
+        """Return the first gap in [from_ns, until_ns), cut to that range. If there is none, it starts at ``until_ns``."""
+        self.seek(from_ns)
+        cdef Py_ssize_t index = self.track.cursor
+        cdef int64_t running_count = self.running_count
+        while running_count and from_ns < until_ns:
+            from_ns = self.time_at(index, until_ns)
+            running_count += change_amounts(&self.track, index, 1)[0] if from_ns < until_ns else 0
+            index += 1
+        return Gap(from_ns, self.time_at(index, until_ns))
+
+    cdef inline int64_t time_at(self, Py_ssize_t index, int64_t until_ns) noexcept:
+        return min(change_time(&self.track, index, 1), until_ns) if index < self.track.count else until_ns
 
 
 @cython.final
@@ -74,14 +109,18 @@ cdef class QuotaTimeline:
         account_of(self, job).booking_count += sign
         if unit_count(self.jobs, job) == 1:
             return hold(self, job, start_ns, end_ns, sign)
-        cdef int64_t one_unit = 1
-        hold_spans(self, job, sign=-1)
-        cdef Spans spans = self.spans.pop(job, None) or Spans()
-        add_change(&spans.track, start_ns, &one_unit, sign, width=1)
-        add_change(&spans.track, end_ns, &one_unit, -sign, width=1)
-        if spans.track.count:
-            self.spans[job] = spans
-        return hold_spans(self, job, sign=1)
+        cdef Spans spans = self.spans.get(job)
+        if spans is None:
+            spans = self.spans[job] = Spans()
+        # The account changes only for the times at which no other unit of the job is reserved.
+        if sign > 0:
+            hold_gaps(self, job, spans, start_ns, end_ns, sign=1)
+        spans.add(start_ns, end_ns, sign)
+        if sign < 0:
+            hold_gaps(self, job, spans, start_ns, end_ns, sign=-1)
+        if not spans.track.count:
+            del self.spans[job]
+        return 0
 
     cdef bint leaves_bookings(self, Py_ssize_t job, int64_t now_ns, int64_t length_ns) except -1:
         """Return whether a unit of a job that its quota admits can run from now for ``length_ns`` without delaying a reservation."""
@@ -91,10 +130,7 @@ cdef class QuotaTimeline:
         """Return the first time from ``from_ns`` on from which the quota admits a unit of a job for ``length_ns``, or ENDLESS."""
         if not account_of(self, job).booking_count and self.quota.admits(job, self.quota.borrowing):  # the unused quota can only grow
             return from_ns
-        hold_spans(self, job, sign=-1)  # the unit shares the quota of the job's other units
-        cdef int64_t start_ns = first_start(self, job, from_ns, length_ns)
-        hold_spans(self, job, sign=1)
-        return start_ns
+        return first_start(self, job, self.spans.get(job) if self.spans else None, from_ns, length_ns)
 
     cdef int64_t first_room(self, Py_ssize_t job, int64_t *spare_K) noexcept:
         """Return when an account without reservations admits a job: 0 if it does now, or ENDLESS. Write what the job leaves then."""
@@ -125,6 +161,18 @@ cdef inline int hold(QuotaTimeline self, Py_ssize_t job, int64_t start_ns, int64
     return add_demand(self, job, end_ns, sign)
 
 
+cdef inline int hold_gaps(QuotaTimeline self, Py_ssize_t job, Spans spans, int64_t start_ns, int64_t end_ns, int64_t sign) except -1:
+    """Do ``hold`` for the parts of a time in which no unit of a job runs or is reserved."""
+    cdef Track *track = &account_of(self, job).track
+    cdef Gap gap = spans.first_gap(max(start_ns, self.release_ns_J[job]), end_ns)
+    while gap.start_ns < end_ns:
+        hold(self, job, gap.start_ns, gap.end_ns, sign)
+        if sign < 0:  # the next unit now takes the quota
+            track.last_ns = max(track.last_ns, gap.end_ns)
+        gap = spans.first_gap(gap.end_ns, end_ns)
+    return 0
+
+
 cdef inline int hold_spans(QuotaTimeline self, Py_ssize_t job, int64_t sign) except -1:
     """Do ``hold`` for the times in which some unit of a job is reserved, and none of its running units holds the quota."""
     if not self.spans or job not in self.spans:
@@ -149,24 +197,39 @@ cdef inline void read_unused(QuotaTimeline self, Py_ssize_t job) noexcept:
     memcpy(&self.left_K[0], unused_K, quota.width * sizeof(int64_t))
 
 
-cdef int64_t first_start(QuotaTimeline self, Py_ssize_t job, int64_t start_ns, int64_t length_ns) noexcept:
-    """Search an account's changes as ``earliest`` says. The job needs no further quota while its running units hold it."""
-    cdef int64_t time_ns, held_until_ns = self.release_ns_J[job]
-    if min(start_ns + length_ns, ENDLESS) <= held_until_ns:
+cdef int64_t first_start(QuotaTimeline self, Py_ssize_t job, Spans spans, int64_t start_ns, int64_t length_ns) noexcept:
+    """Search an account's changes as ``earliest`` says. The job needs no further quota while its other units hold it."""
+    cdef int64_t time_ns, since_ns = self.release_ns_J[job]  # from then on, the unit needs ``left_K`` to be enough
+    if min(start_ns + length_ns, ENDLESS) <= since_ns:
         return start_ns
     cdef const Track *track = &account_of(self, job).track
     cdef Py_ssize_t index, width = self.quota.width
     read_unused(self, job)
     for index in range(track.count):
         time_ns = change_time(track, index, width)
-        if time_ns > max(start_ns, held_until_ns) and is_short(self, job):  # a shortage delays the start to this change
-            start_ns = time_ns
+        if time_ns > max(start_ns, since_ns) and is_short(self, job):
+            start_ns = time_ns if spans is None else avoid_shortage(spans, since_ns, time_ns, start_ns, length_ns)
         if time_ns >= start_ns + length_ns:
             return start_ns
+        since_ns = max(since_ns, time_ns)
         add_scaled(&self.left_K[0], change_amounts(track, index, width), 1, width)
         if time_ns >= track.last_ns and not is_short(self, job):  # only a reservation's start lowers what is left
             return start_ns
-    return ENDLESS if is_short(self, job) else start_ns
+    if not is_short(self, job):
+        return start_ns
+    return ENDLESS if spans is None else avoid_shortage(spans, since_ns, ENDLESS, start_ns, length_ns)
+
+
+cdef int64_t avoid_shortage(Spans spans, int64_t since_ns, int64_t until_ns, int64_t start_ns, int64_t length_ns) noexcept:
+    """Return the first start from ``start_ns`` on at which a unit overlaps a shortage only while other units hold its job's quota."""
+    cdef int64_t end_ns
+    cdef Gap gap
+    while True:
+        end_ns = min(start_ns + max(length_ns, 1), until_ns)
+        gap = spans.first_gap(max(start_ns, since_ns), end_ns)
+        if gap.start_ns >= end_ns:
+            return start_ns
+        start_ns = spans.first_gap(gap.start_ns, until_ns).end_ns
 
 
 cdef inline bint is_short(QuotaTimeline self, Py_ssize_t job) noexcept:

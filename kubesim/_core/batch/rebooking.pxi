@@ -1,7 +1,7 @@
 # Find the start of one kept reservation: its first, or an earlier one than it has. conservative.pyx explains the terms.
 
 cdef enum:
-    GAINS_PER_NODE_MAX = 4  # with more gains to read, a search of all nodes from a floor costs less
+    GAINS_PER_NODE_MAX = 8  # with more gains to read, a search of all nodes costs less
 
 
 @cython.final
@@ -11,7 +11,7 @@ cdef class Rebooking:
     cdef KeptReservations kept
     cdef Forecast forecast
     cdef GainLog gains
-    cdef StartFloors floors
+    cdef StartBounds bounds
     cdef bint needs_scheduler
     # After ``may_move``:
     cdef int64_t from_ns, before_ns  # the new start is in this range
@@ -21,7 +21,7 @@ cdef class Rebooking:
         self.kept = kept
         self.forecast = kept.forecast
         self.gains = kept.gains
-        self.floors = StartFloors(kept.gains)
+        self.bounds = StartBounds(kept.gains)
         self.needs_scheduler = needs_scheduler
 
     cdef inline bint may_move(self, Reservation *reservation) except -1:
@@ -31,31 +31,31 @@ cdef class Rebooking:
         self.before_ns = ENDLESS if reservation.start_ns == UNBOOKED else reservation.start_ns
         if reservation.start_ns != UNBOOKED and reservation.round == self.kept.round:
             return False
-        self.skip_to_floor(reservation)
+        self.skip_to_bound(reservation)
         if reservation.start_ns == UNBOOKED or self.has_chance(reservation):
             return True
         self.forecast.resources.shortcuts.unmoved_reservations += 1
         self.note_search(reservation)
         return False
 
-    cdef inline int skip_to_floor(self, const Reservation *reservation) except -1:
-        """Raise ``from_ns`` to what the search for an equal unit has shown in this pass."""
+    cdef inline int skip_to_bound(self, const Reservation *reservation) except -1:
+        """Raise ``from_ns`` to what the searches for similar units have shown in this pass."""
         cdef Py_ssize_t unit = reservation.unit
-        self.floors.selected = NULL
-        if not self.takes_floor(unit):
+        self.bounds.replaced = NULL
+        if not self.takes_bound(unit):
             if self.forecast.quotas is not None:  # its move may free quota
-                self.floors.clear()
+                self.bounds.clear()
             return 0
         cdef int64_t length_ns = length_of(self.forecast, unit)
         cdef int64_t job = -1 if self.forecast.quotas is None else self.kept.jobs.job_P[unit]
-        cdef int64_t floor_ns = self.floors.look_up(shape_of(self.kept, unit), length_ns, job)
+        cdef int64_t bound_ns = self.bounds.look_up(reservation.shape, length_ns, job)
         if reservation.booking_count:  # its own room is a gain too
-            floor_ns = min(floor_ns, reservation.start_ns - length_ns + 1)
-        if floor_ns > self.from_ns + 1:
-            self.from_ns = floor_ns
+            bound_ns = min(bound_ns, reservation.start_ns - length_ns + 1)
+        if bound_ns > self.from_ns + 1:
+            self.from_ns = bound_ns
         return 0
 
-    cdef inline bint takes_floor(self, Py_ssize_t unit) except -1:
+    cdef inline bint takes_bound(self, Py_ssize_t unit) except -1:
         """Return whether only the amounts decide where a unit fits, and no index of the nodes finds its start faster."""
         if self.forecast.quotas is not None and unit_count(self.kept.jobs, self.kept.jobs.job_P[unit]) == 1:  # no other unit shares it
             return False
@@ -76,8 +76,7 @@ cdef class Rebooking:
             return True
         if reservation.admitted_ns >= reservation.start_ns:
             return False
-        cdef bint has_floor = self.from_ns > self.forecast.timeline.now_ns
-        if has_floor and self.gains.count - reservation.seen_gains > <int> GAINS_PER_NODE_MAX * resources.row_count:
+        if self.gains.count - reservation.seen_gains > <int> GAINS_PER_NODE_MAX * resources.row_count:
             return True
         # Where unequal Pods or single GPUs fit depends on more than the amounts that are free.
         cdef UnitRequest pod = resources.request_like(reservation.unit, reservation.unit)
@@ -86,7 +85,7 @@ cdef class Rebooking:
         if resources.row_count > 1:
             pod.count = 1
         cdef int64_t from_ns = max(self.from_ns, reservation.admitted_ns)
-        cdef Mover mover = Mover(&pod, shape_of(self.kept, reservation.unit), reservation.length_ns, from_ns, reservation.start_ns, reservation.rows)
+        cdef Mover mover = Mover(&pod, reservation.shape, reservation.length_ns, from_ns, reservation.start_ns, reservation.rows)
         if not self.gains.offers_start(&mover, reservation.seen_gains):
             return False
         self.uses_gains = True
@@ -103,7 +102,7 @@ cdef class Rebooking:
     cdef inline void note_search(self, Reservation *reservation) noexcept:
         reservation.round = self.kept.round
         reservation.seen_gains = self.gains.read_count = self.gains.count
-        self.floors.update(reservation.start_ns)
+        self.bounds.record(reservation.start_ns)
 
     cdef int book(self, Reservation *reservation, Py_ssize_t position) except -1:
         """Give a reservation that is not held the first start after now, and hold it. It keeps its nodes unless that is earlier."""
@@ -164,16 +163,3 @@ cdef class Rebooking:
         self.forecast.trial_start_ns = reservation.start_ns
         self.forecast.trial_rows = self.kept.rows_of(reservation) if lower.count > 1 else None
         return 0
-
-
-cdef inline int64_t shape_of(KeptReservations kept, Py_ssize_t unit) noexcept:
-    """Return a number that is equal only for units that fit in the same places."""
-    cdef Py_ssize_t job = kept.jobs.job_P[unit]
-    if kept.jobs.size_J[job] > 1 and not kept.jobs.gang_J[job] and not is_like_last(kept.resources, job, unit):
-        return kept.jobs.size_J.shape[0] + unit
-    return kept.shape_J[job]
-
-
-cdef inline bint is_like_last(NodeResources resources, Py_ssize_t job, Py_ssize_t pod) noexcept:
-    """Return whether a Pod has the requests that its job's shape stands for."""
-    return are_alike(resources, pod, resources.jobs.first_pod_J[job] + resources.jobs.size_J[job] - 1)

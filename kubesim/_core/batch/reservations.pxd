@@ -18,6 +18,7 @@ cdef enum:
 cdef struct Reservation:
     Py_ssize_t unit
     int64_t rank            # its job's position in the queue's order
+    int64_t shape           # equal only for units that fit in the same places
     int64_t start_ns        # UNBOOKED; or ENDLESS if there is no time at which the unit fits
     int64_t length_ns
     int64_t *bookings       # laid out as the rows of ``Timeline.booked``, in the order of the unit's Pods

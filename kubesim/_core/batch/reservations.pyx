@@ -16,7 +16,7 @@ from kubesim._core.batch.forecast cimport length_of
 from kubesim._core.batch.gains cimport Gain, row_bit
 from kubesim._core.batch.jobs cimport SUBMITTED, WAITING
 from kubesim._core.batch.memory cimport reallocate
-from kubesim._core.batch.node_resources cimport add_scaled, is_unequal
+from kubesim._core.batch.node_resources cimport add_scaled, are_alike, is_unequal
 from kubesim._core.batch.quota_timeline cimport account_of
 from kubesim._core.batch.timeline cimport booked_amounts
 from kubesim._core.replay.position cimport ENDLESS
@@ -102,6 +102,8 @@ cdef class KeptReservations:
             self.drop_from(0)
         else:
             refine(self)
+        for position in range(self.count):
+            self.items[position].shape = shape_of(self, self.items[position].unit)
         self.layout_version = self.resources.layout_version
         self.nodes_version = self.resources.nodes_version
         self.was_pooled = self.resources.is_pooled
@@ -234,10 +236,20 @@ cdef int append(KeptReservations self, Py_ssize_t unit) except -1:
     memset(reservation, 0, sizeof(Reservation))
     reservation.unit = unit
     reservation.rank = self.rank_J[self.jobs.job_P[unit]]
+    reservation.shape = shape_of(self, unit)
     reservation.start_ns = UNBOOKED
     self.listing_P[unit] = LISTED
     self.count += 1
     return 0
+
+
+cdef inline int64_t shape_of(KeptReservations self, Py_ssize_t unit) noexcept:
+    """Return the shape of a unit's job, which stands for the job's last Pod. An independent Pod that differs from that has its own."""
+    cdef Py_ssize_t job = self.jobs.job_P[unit]
+    cdef Py_ssize_t last_pod = self.jobs.first_pod_J[job] + self.jobs.size_J[job] - 1
+    if unit != last_pod and not self.jobs.gang_J[job] and not are_alike(self.resources, unit, last_pod):
+        return self.jobs.size_J.shape[0] + unit
+    return self.shape_J[job]
 
 
 cdef int move_to_new_block(KeptReservations self, Py_ssize_t capacity) except -1:

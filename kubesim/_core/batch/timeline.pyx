@@ -400,10 +400,24 @@ cdef inline int64_t next_unreserved_room(Timeline timeline, Py_ssize_t row, cons
 
 cdef inline int64_t next_room(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t length_ns) noexcept:
     """Return a lower bound of the starts from a track's cursor on at which so many Pods fit, going by the amounts alone."""
+    cdef int64_t spare_R[4]
+    cdef Py_ssize_t resource_count = timeline.resources.resource_count
+    # With a constant count, the compiler keeps ``spare_R`` in registers.
+    if resource_count == 3:
+        return scan_for_room(timeline, row, request, pod_count, length_ns, spare_R, 3)
+    if resource_count == 4:
+        return scan_for_room(timeline, row, request, pod_count, length_ns, spare_R, 4)
+    return scan_for_room(timeline, row, request, pod_count, length_ns, &timeline.running_free_C[0], resource_count)
+
+
+cdef inline int64_t scan_for_room(
+    Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t length_ns, int64_t *spare_R,
+    Py_ssize_t resource_count
+) noexcept:
+    """Do the work of ``next_room``. ``spare_R`` is scratch space for what is free beyond the Pods' requests."""
     cdef const Track *track = &timeline.tracks[row]
-    cdef Py_ssize_t index, resource, width = timeline.width, resource_count = timeline.resources.resource_count
+    cdef Py_ssize_t index, resource, width = timeline.width
     cdef Py_ssize_t end = min(track.count, track.cursor + <int> LOOKAHEAD_CHANGES)
-    cdef int64_t *spare_R = &timeline.running_free_C[0]
     cdef int64_t free, needed, time_ns, start_ns = 0
     cdef int64_t sign_bits = -1  # negative while any resource is short
     for resource in range(resource_count):
@@ -499,11 +513,13 @@ cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_
 cdef inline Py_ssize_t first_change_from(const Track *track, int64_t time_ns, Py_ssize_t width) noexcept:
     """Return the index of the first change at or after ``time_ns``, by binary search."""
     cdef Py_ssize_t half, low = 0, count = track.count
+    if not count:
+        return 0
     while count > 1:
         half = count >> 1
-        low += half * (change_time(track, low + half - 1, width) < time_ns)  # a branch would be slower
+        low = low + half if change_time(track, low + half - 1, width) < time_ns else low  # a branch would be slower
         count -= half
-    return low + (count and change_time(track, low, width) < time_ns)
+    return low + (change_time(track, low, width) < time_ns)
 
 
 cdef inline int insert_empty_change(Track *track, Py_ssize_t index, int64_t time_ns, Py_ssize_t stride) except -1:

@@ -20,7 +20,7 @@ from kubesim._core.replay.position cimport ENDLESS
 cdef enum:
     # While reservations move, each search changes nodes that the index must then read again.
     INDEXED_MOVE_NODES_MIN = 256  # shrinks to 1
-    SOUGHT_CHANGES_MIN = 16  # shrinks to 1
+    SOUGHT_CHANGES_MIN = 32  # shrinks to 1
 
 include "track_cursor.pxi"
 
