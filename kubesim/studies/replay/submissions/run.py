@@ -36,7 +36,7 @@ from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
 FIRST_CAPACITY = 1024  # shrinks to 1
 FIRST_OWNER_CAPACITY = 64  # shrinks to 1
 OWNER_GROWTH = 8
-FAST_GROWTH_MAX = 2**16  # a smaller capacity grows eightfold, and a larger one doubles
+FAST_GROWTH_MAX = 2**16  # a capacity from this on only doubles, to save memory
 COMPARED_FIELD_COUNT = 6  # of the log: the Pod, its times and its node
 
 
@@ -165,9 +165,16 @@ class OpenRun(OpenLoop):
             raise ValueError(f"instances is {size:,}; expected at most {PODS_MAX:,} Pods in all jobs together")
         job_capacity = self._layout.job_capacity
         if self.job_count == job_capacity:
-            job_capacity = _grown(job_capacity)
+            job_capacity = self._grown(job_capacity)
         further_pod_count = self.pod_count + size - self.job_count - 1  # the Pods that are not the first of their job
-        self._change_loop(self._layout._replace(job_capacity=job_capacity, pod_capacity=job_capacity + _grown(further_pod_count)))
+        self._change_loop(self._layout._replace(job_capacity=job_capacity, pod_capacity=job_capacity + self._grown(further_pod_count)))
+
+    def _grown(self, count: int) -> int:
+        """Return a larger capacity. Large steps save plays, but a batch queue takes time to prepare even its unused room."""
+        assert self._run is not None
+        if count >= FAST_GROWTH_MAX:
+            return 2 * count
+        return 8 * count if self._run.queues else max(2 * count, min(64 * count, FAST_GROWTH_MAX))
 
     def leave_shortcut(self) -> None:
         """Change to a loop with a real batch queue, for a job that may wait for ever."""
@@ -300,7 +307,3 @@ class OpenRun(OpenLoop):
         run = self._run._replace(until_ns=None if is_idle else self.now_ns, warnings=warnings)
         pending = self.read_with(trace, partial(run._pending_results, ()))
         return pending._replace(pod_count=0).build()  # with many Pods, ``build`` would collect garbage, but this run stays alive
-
-
-def _grown(count: int) -> int:
-    return count * (8 if count < FAST_GROWTH_MAX else 2)
