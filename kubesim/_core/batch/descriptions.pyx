@@ -95,6 +95,9 @@ cdef class Shapes(Derivation):
     cdef int fill(self, JobRange jobs) except -1:
         cdef JobDescriptions described = self.descriptions
         cdef int64_t *shape_X = &self.shape_X[0]
+        cdef size_t shape_bytes = self.shape_X.shape[0] * sizeof(int64_t)
+        cdef bytes key = None
+        cdef int64_t number = 0
         cdef Py_ssize_t job
         for job in range(jobs.first_job, jobs.end_job):
             shape_X[<int> SHAPE_MASK] = described.resources.mask_J[job]
@@ -102,8 +105,10 @@ cdef class Shapes(Derivation):
             shape_X[<int> SHAPE_COUNT] = described.counts_J[job]
             shape_X[<int> SHAPE_UNEQUAL_JOB] = job if described.is_unequal_J[job] else -1
             memcpy(&shape_X[<int> SHAPE_REQUESTS], &described.smallest_JR[job, 0], described.resources.resource_count * sizeof(int64_t))
-            key = PyBytes_FromStringAndSize(<char *> shape_X, self.shape_X.shape[0] * sizeof(int64_t))
-            self.shape_J[job] = self.numbers.setdefault(key, len(self.numbers))
+            if key is None or memcmp(<char *> key, shape_X, shape_bytes):  # a job is often like the one before it
+                key = PyBytes_FromStringAndSize(<char *> shape_X, shape_bytes)
+                number = self.numbers.setdefault(key, len(self.numbers))
+            self.shape_J[job] = number
         return 0
 
 
