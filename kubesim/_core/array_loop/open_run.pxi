@@ -8,7 +8,7 @@
 # Behind a batch queue, an instant in which Pods exit has two halves: the exits, and the queue's decision. The run is *held* between them,
 # so a job that is submitted at an end joins that decision. Any other instant is *closed*, which means run to its end, as soon as it begins.
 #
-# *The shortcut* is that for queue="fifo" (arrival_order.pxi), which has no batch queue. Its *head* is the first waiting job.
+# *The shortcut* is that for queue="fifo" (open_fifo.pxi), which has no batch queue. Its *head* is the first waiting job.
 #
 # Array suffixes: S jobs by number, J jobs by index, K kinds, P Pods, R resources, F fields.
 
@@ -130,29 +130,10 @@ cdef class OpenLoop:
             return job[<int> JOB_CPU + resource]
         return self.kind_KF[job[<int> JOB_KIND], <int> KIND_REQUESTS + resource - <int> ALWAYS_SCORED]
 
-    cdef bint suits_shortcut(self, const int64_t *job) noexcept:
-        """Return whether a job ends, and fits on an empty node, as the shortcut requires."""
-        cdef Plan plan = self.loop.plan
-        cdef Py_ssize_t resource, resource_count = self.loop.view.resource_count
-        cdef int64_t template = self.kind_KF[job[<int> JOB_KIND], <int> KIND_TEMPLATE]
-        cdef const TemplateInfo *info = <const TemplateInfo *> &plan.infos[plan.info_T[template], 0]
-        cdef bint fits
-        if job[<int> JOB_DURATION_NS] < 0:
-            return False
-        for _ in range(plan.row_count):
-            fits = has_row(&plan.allowed_MB[info.mask, 0], self.roomy_row)
-            fits &= plan.allocatable_CN[resource_count, self.roomy_row] >= 1  # the last column counts Pods
-            for resource in range(resource_count):
-                fits &= self.request_of(job, 0, resource) <= plan.allocatable_CN[resource, self.roomy_row]
-            if fits:
-                return True
-            self.roomy_row = (self.roomy_row + 1) % plan.row_count
-        return False
-
     def all_suit_shortcut(self):
         """Return whether each job so far ``suits_shortcut``."""
         cdef Py_ssize_t number
-        return all([self.suits_shortcut(&self.job_SF[number, 0]) for number in range(self.job_count)])
+        return all([suits_shortcut(self, &self.job_SF[number, 0]) for number in range(self.job_count)])
 
     cdef inline int admit_jobs(self) except -1:
         """Write the jobs that arrive now into the trace."""
@@ -243,7 +224,7 @@ cdef class OpenLoop:
             return self.close_instant()
         self.is_held = True
         if self.loop.keeps_arrival_order:
-            return self.end_pods_at_once()
+            return end_pods_at_once(self)
         self.admit_jobs()
         return self.run_loop(holds_decision=True)
 
@@ -254,35 +235,11 @@ cdef class OpenLoop:
         self.is_held = False
         self.closed_ns = self.now_ns
         self.admit_jobs()
-        if not loop.keeps_arrival_order:
-            if was_held and loop.feed.arrival_ns == self.now_ns:  # ``advance_clock`` has not seen these arrivals
-                loop.instant.schedule(ARRIVE, NULL)
-            return self.run_loop(holds_decision=False)
-        set_clock(loop, loop.instant, self.now_ns)
-        while loop.feed.arrival_ns == self.now_ns:
-            loop.feed.take_arrival(loop)
-        if self.head_row != NO_ROW:
-            start_at_once(loop, loop.instant, loop.store.log.count, self.head_row)
-            self.head_row = NO_ROW
-        # The log has one attempt for each job that has started. A Pod that takes no time exits in this instant.
-        if not self.is_head_blocked and (loop.store.log.count < loop.arrived_count or loop.kubelets.exit_ns == self.now_ns):
-            self.run_loop(holds_decision=False)
-            self.is_head_blocked = loop.store.log.count < loop.arrived_count
-
-    cdef int end_pods_at_once(self) except -1:
-        """With the shortcut, run the exits of this instant. A blocked head can fit only on the rows that they free."""
-        cdef ArrayLoop loop = self.loop
-        cdef Py_ssize_t row
-        cdef Shape shape
-        set_clock(loop, loop.instant, self.now_ns)
-        while loop.kubelets.exit_ns == self.now_ns:
-            row = end_at_once(loop)
-            self.head_row = NO_ROW  # after a further exit, the scheduler may have a choice
-            if self.is_head_blocked:
-                loop.view.read_shape(&shape, loop.store.log.count)
-                self.is_head_blocked = not loop.scheduler.nodes.fits(row, &shape)
-                if not self.is_head_blocked and loop.plan.sample_size > 1:  # ``wait_for_room`` explains this condition
-                    self.head_row = row
+        if loop.keeps_arrival_order:
+            return start_pods_at_once(self)
+        if was_held and loop.feed.arrival_ns == self.now_ns:  # ``advance_clock`` has not seen these arrivals
+            loop.instant.schedule(ARRIVE, NULL)
+        return self.run_loop(holds_decision=False)
 
     cdef inline int run_loop(self, bint holds_decision) except -1:
         """Run the events of the present instant. With ``holds_decision``, stop before the batch queue decides."""
@@ -341,3 +298,6 @@ cdef class OpenLoop:
             loop.trace = own_trace
             loop.view.job_count = own_count
             set_clock(loop, loop.instant, own_ns)
+
+
+include "open_fifo.pxi"

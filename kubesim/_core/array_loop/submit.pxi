@@ -121,7 +121,7 @@ cdef inline int make_room_for(OpenLoop run, const int64_t *job) except -1:
     cdef bint is_first_with_several_pods = job[<int> JOB_SIZE] > 1 and run.loop.view.has_single_pods
     if lacks_room or is_first_with_several_pods:
         run.grow(job[<int> JOB_SIZE])
-    if run.loop.keeps_arrival_order and not run.suits_shortcut(job):
+    if run.loop.keeps_arrival_order and not suits_shortcut(run, job):
         run.leave_shortcut()
 
 

@@ -14,7 +14,7 @@ worth all its cores. With nodes of 32 cores and 128 GiB, that Pod needs min(9, 4
 offers only 1. The resources and their combination are the *dimensions*.
 
 The leaves are the *slots* of ``Partitions``, so the nodes that a job may use are one range of them. If the partitions overlap much,
-that would take too much memory and too many updates, so the leaves are the rows. If the nodes change, the tree is built anew.
+that would take too much memory and too many updates, so the leaves are the rows. If the nodes change, the tree is rebuilt.
 
 Array suffixes: T subtrees, L levels of all dimensions, D dimensions, C columns of a node.
 """

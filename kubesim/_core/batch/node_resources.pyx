@@ -371,7 +371,7 @@ cdef inline Py_ssize_t failures_per_front(NodeResources self) noexcept:
 
 
 cdef void note_failure(NodeResources self, SlotGroup *group, Py_ssize_t start, Py_ssize_t end) noexcept:
-    """Count a search that has found no room in a group, and compute the group's front anew each time that enough more have."""
+    """Count a search that has found no room in a group, and recompute the group's front each time that enough more have."""
     group.failure_count += 1
     if group.failure_count % failures_per_front(self):
         return

@@ -37,7 +37,7 @@ cdef class QueueScan:
         return traverse(self, may_borrow=False)
 
     cdef int go_back(self) except -1:
-        """Begin the present traversal anew, since the filter may let jobs pass that it has left out."""
+        """Restart the present traversal, since the filter may let jobs pass that it has left out."""
         return traverse(self, self.may_borrow)
 
     cdef Py_ssize_t next_job(self) except -2:

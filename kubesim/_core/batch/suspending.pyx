@@ -269,7 +269,7 @@ cdef class Plan:
     cdef int64_t[:, ::1] free_NC       # that amount minus the usage of later running units; negative where one must be suspended
     cdef int64_t[:, ::1] vacated_NC    # scratch space: ``free_NC`` without the usage of the last running units
     cdef Summaries summaries           # upper bounds of ``unclaimed_NC``, where their version is ``number``
-    cdef int64_t[::1] misfit_counts    # by partition: the jobs that were tested on its nodes in vain since its last summary
+    cdef int64_t[::1] misfit_counts    # by partition: the jobs that have failed a test on its nodes since its last summary
 
     def __init__(self, FitTest fit, RankedOrder order, Misfits misfits, bint blocking, Quota quota):
         self.fit = fit
@@ -399,7 +399,7 @@ cdef class Plan:
         return 0
 
     cdef int note_misfit(self, Py_ssize_t job) except -1:
-        """Record that a job does not fit in what is unclaimed. From time to time, summarise its partition anew."""
+        """Record that a job does not fit in what is unclaimed. From time to time, summarise its partition again."""
         cdef Py_ssize_t partition = partition_of(self.resources, job)
         self.misfits.add(job, run_time_ns=0)
         self.misfit_counts[partition] += 1

@@ -108,7 +108,7 @@ class FixedNodes:
         """
         placements = self.engine.remove_all_pods()
         self.engine.node_table().reserved_gpus = None
-        # Preemption may leave particular Pods in the plugins' caches. The profiles, which hold the plugins, must then be built anew.
+        # Preemption may leave particular Pods in the plugins' caches. The profiles, which hold the plugins, must then be rebuilt.
         may_have_preempted = len({template.spec.get("priority", 0) for template in trace.templates}) > 1
         has_profiles = self.engine.restart(keeps_profiles=not may_have_preempted)
         if not has_profiles:

@@ -13,6 +13,7 @@ import numpy as np
 from kubesim._core.array_loop import loop as fields
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import CPU, MEMORY
+from kubesim.results.attempts import STATES, Attempts, State
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.gangs import unordered_gang_warnings
 from kubesim.studies.replay.submissions.cells import Kind
@@ -113,6 +114,22 @@ def _used(values: Sequence[Any], value_J: Ints) -> tuple[list[Any], Ints]:
             distinct.append(values[index])
         new_indexes[index] = index_by_text[text]
     return distinct, new_indexes[value_J]
+
+
+def outcome(attempt_fields: list[list[int]], size: int, arrival_ns: int) -> dict[str, Any]:
+    """Return the state and the times of a job with ``size`` Pods, as ``JobOutcomes`` would find them from the attempts of those Pods."""
+    attempts = [Attempts._make([*each, ()]) for each in attempt_fields]  # each has single numbers in place of arrays
+    bound = [each for each in attempts if each.bound_ns_A != NEVER]
+    finished = [each for each in attempts if STATES[each.state_A].finished]
+    started_ns = min((each.bound_ns_A for each in bound), default=NEVER)
+    ended_ns = NEVER
+    if len(finished) == size:
+        ended_ns = max(each.ended_ns_A for each in finished)
+        state = "TimedOut" if any(each.state_A == State.TIMED_OUT for each in finished) else "Completed"
+    else:
+        state = "Running" if any(each.ended_ns_A == NEVER for each in bound) else "Pending"
+    times_ns = {"arrival": arrival_ns, "started": started_ns, "ended": ended_ns}
+    return {"state": state} | {name: None if time_ns == NEVER else time_ns / 1e9 for name, time_ns in times_ns.items()}
 
 
 def extra_columns(given: Trace, job_count: int) -> tuple[Frame, Ints]:

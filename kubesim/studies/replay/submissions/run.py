@@ -15,7 +15,6 @@ from kubesim._core.batch.rank_log import RankLog
 from kubesim.api.resources import CPU, MEMORY, PODS
 from kubesim.kernel.time import SECOND
 from kubesim.results import Results
-from kubesim.results.attempts import STATES, Attempts, State
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay import open_trace
 from kubesim.studies.replay.amounts import resolve
@@ -269,20 +268,11 @@ class OpenRun(OpenLoop):
         return editable_copy(trace)
 
     def job(self, number: int) -> dict[str, Any]:
-        """Return the state and the times of a job, as ``JobOutcomes`` finds them."""
+        """Return the state and the times of a job."""
         if not 0 <= number < self.job_count:
             raise IndexError(f"there is no job {number}; {self.job_count:,} have been submitted, and their numbers count from 0")
-        attempts = [Attempts._make([*each, ()]) for each in self.attempts_of(number)]
-        finished = [each for each in attempts if STATES[each.state_A].finished]
-        started_ns = min((each.bound_ns_A for each in attempts if each.bound_ns_A != NEVER), default=NEVER)
-        ended_ns = NEVER
-        if len(finished) == self.job_SF[number, fields.JOB_SIZE]:
-            ended_ns = max(each.ended_ns_A for each in finished)
-            state = "TimedOut" if any(each.state_A == State.TIMED_OUT for each in finished) else "Completed"
-        else:
-            state = "Running" if any(each.bound_ns_A != NEVER and each.ended_ns_A == NEVER for each in attempts) else "Pending"
-        times_ns = {"arrival": self.job_SF[number, fields.JOB_ARRIVAL_NS], "started": started_ns, "ended": ended_ns}
-        return {"state": state} | {name: None if time_ns == NEVER else time_ns / 1e9 for name, time_ns in times_ns.items()}
+        size = self.job_SF[number, fields.JOB_SIZE]
+        return jobs.outcome(self.attempts_of(number), size, arrival_ns=self.job_SF[number, fields.JOB_ARRIVAL_NS])
 
     def free(self, resource: str) -> Any:
         """Return what each node has free. A Pod that has ended holds nothing, even if the scheduler has yet to see that."""
