@@ -38,6 +38,7 @@ from kubesim.scheduler.framework.clock import PluginClock
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
     ASSIGNED_POD_DELETE,
+    NODE_CONDITION,
     POD_ADD,
     SKIP,
     UNSCHEDULABLE,
@@ -80,6 +81,7 @@ __all__ = [
     "ASSIGNED_POD_ADD",
     "ASSIGNED_POD_DELETE",
     "FITS",
+    "NODE_CONDITION",
     "POD_ADD",
     "SCORE_NAME",
     "SKIP",

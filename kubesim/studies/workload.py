@@ -272,7 +272,11 @@ class Workload(ClusterContents):
         plan, spare = coverage(config, trace, self.faults, decisions, spare)
         if not isinstance(plan, str):
             assert spare is not None
-            return ArrayPlayer(config, seed, trace, spare, plan), ""
+            if self.faults is None:
+                return ArrayPlayer(config, seed, trace, spare, plan), ""
+            from kubesim.studies.replay.arrays.faults import FaultPlayer  # slow to import
+
+            return FaultPlayer(config, seed, trace, spare, plan, self.faults), ""
         # A run on a used engine is too small to be worth the collections that ``long_creation`` starts.
         new_player: Callable[..., DirectPlayer] = _new_player_and_engine if spare is None else DirectPlayer
         return new_player(config, seed, trace, self.faults, spare), plan

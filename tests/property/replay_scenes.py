@@ -12,7 +12,8 @@ from tests.scheduler import random_clusters
 GPU = "nvidia.com/gpu"
 RACK_COUNT = 70
 # What a scene is sure to have. It draws the other features that the array loop plays beside that one.
-THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large", "backlog")
+THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large", "backlog", "faults")
+FAULTS = ("fail-node", "fail-node", "fail-node", "shutdown-node", "flap-node", "cordon-node", "drain-node", "random-failures")
 QUEUES = (
     "fifo",
     "sjf",
@@ -81,6 +82,8 @@ class Draws:
         self.has_shares = not self.has_gangs and (theme == "shares" or (not is_plain and self.chance(0.3)))
         self.has_gpus = self.has_shares or self.chance(0.3)
         self.mean_seconds = self.one_of([0.004, 0.004, 1, 30, 900])
+        if theme == "faults":  # a failed node is tainted after a minute, and loses its Pods five minutes later
+            self.mean_seconds = self.one_of([1, 30, 900, 900])
         self.cores_N = np.resize([8, 16, 32] if self.chance(0.5) else [16], self.node_count)
         if theme == "large" and self.chance(0.5):  # so that those jobs fill the nodes
             self.cores_N //= 8
@@ -104,7 +107,7 @@ class Draws:
             jobs["gpu"] = self.extras.choice([0.3, 0.6, 0.7, 0.7, 1, 2], count)
             jobs["cpu_milli"] = jobs["cpu_milli"] // 4
             jobs["memory_mib"] = jobs["memory_mib"] // 4
-        if self.has_extra(0.1):  # more than the 63 classes of masks, if there are enough jobs. No node has the label "spare"
+        if self.has_extra(0.1) and self.theme != "faults":  # more masks than the 63 classes. No node has the label "spare"
             racks = self.extras.integers(0, min(self.node_count, RACK_COUNT), count)
             selectors = [f"rack=r{rack}" if job % 4 else f"spare=s{job}" for job, rack in enumerate(racks)]
             jobs["node_selector"] = np.where(self.extras.random(count) < 0.7, selectors, "").tolist()
@@ -244,6 +247,20 @@ class Draws:
         arrival_us = round(1e6 * self.one_of(arrival_J[len(arrival_J) // 2 :]))
         return f"{max(arrival_us + self.one_of([0, 0, 500, 1000, 2000, 2500]), 1)}us"
 
+    def fault(self, arrival_J):
+        """Return a fault. Most begin at an arrival or during the writes that follow it, and end as long after."""
+        kind = self.one_of(FAULTS)
+        at_us = round(1e6 * self.one_of(arrival_J)) + self.one_of([0, 0, 500, 1000, 2000, 3000]) if self.chance(0.9) else 0
+        seconds = self.one_of([0.001, 5, 70, 200, 400, 2000, 3 * self.mean_seconds])
+        fault = {"fault": kind, "at": f"{at_us}us", "duration": f"{round(1e3 * seconds)}ms"}
+        if kind == "random-failures":
+            return fault | {"mtbf": f"{self.node_count * 200}s", "mttr": self.one_of(["20s", "400s"])}
+        if kind == "flap-node":
+            fault |= {"down": self.one_of(["10s", "60s"]), "up": "100s"}
+        elif self.chance(0.1):
+            del fault["duration"]
+        return fault | self.one_of([{"zone": "z0"}, {"nodes": [f"n{self.rng.integers(self.node_count)}"]}])
+
     def options(self, jobs):
         options = {}
         if self.theme == "queue":
@@ -256,7 +273,9 @@ class Draws:
             options = self.progress_options(jobs)
         elif self.chance(0.2):
             options["watch_latency"] = "0s"
-        if self.theme != "choices" and self.chance(0.1):
+        if self.theme == "faults":
+            options["faults"] = [self.fault(jobs["arrival"]) for _ in range(self.one_of([1, 3, 6]))]
+        elif self.theme != "choices" and self.chance(0.1):
             options["quotas"], options["borrowing"] = {"*": {"cpu": int(self.cores_N.sum()) // 2 + 8}}, self.chance(0.5)
             jobs["owner"] = self.each_of(["a", "b", "c"]).tolist()
         if self.chance(0.3):
@@ -278,6 +297,14 @@ def forbid_some_preemptions(trace, rng):
         policy = {"preemptionPolicy": "Never"} if rng.random() < 0.4 else {}
         templates.append(template._replace(spec=template.spec | policy))
     trace.templates = templates
+
+
+def tolerate_some_taints(trace, rng):
+    """Let Pods use a failed or cordoned node, or stay on it for another time than by default."""
+    briefly = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 7}
+    kinds = [{"operator": "Exists"}, {"operator": "Exists", "effect": "NoSchedule"}, briefly]
+    specs = [{"tolerations": [kinds[rng.integers(3)]]} if rng.random() < 0.5 else {} for _ in trace.templates]
+    trace.templates = [template._replace(spec=template.spec | spec) for template, spec in zip(trace.templates, specs)]
 
 
 def enlarge_first_pods_of_gangs(trace, rng):
@@ -313,4 +340,6 @@ def draw_scene(seed, theme):
         enlarge_first_pods_of_gangs(trace, rng)
     if rng.random() < 0.25:
         add_a_byte_to_some_jobs(trace, rng)
+    if theme == "faults" and rng.random() < 0.3:
+        tolerate_some_taints(trace, rng)
     return Scene(trace, nodes, options)

@@ -61,7 +61,7 @@ def test_the_scenes_reach_each_feature_and_shortcut():
 def test_the_scenes_have_each_option():
     drawn = {option for seed in FIXED_SEEDS for theme in THEMES for option in draw_scene(seed, theme).options}
     assert drawn >= {"until", "tie_break", "watch_latency", "kubernetes_version", "scheduler_config"}
-    assert drawn >= {"queue", "quotas", "borrowing", "checkpoint", "checkpoint_cost", "restart_cost"}
+    assert drawn >= {"queue", "quotas", "borrowing", "checkpoint", "checkpoint_cost", "restart_cost", "faults"}
 
 
 @pytest.mark.slow
@@ -145,6 +145,42 @@ def test_fifo_without_score_plugins_searches_on_after_the_only_free_node():
     run = check_scene(Scene(jobs, nodes=3, options={"queue": "fifo", "scheduler_config": without_scores}))
     assert run.player.keeps_arrival_order
     assert run.results.pods["node"][3:] == run.results.pods["node"][1:3]
+
+
+def test_a_fault_at_the_start_precedes_the_first_arrivals():
+    """The node's taint arrives after the Pods have failed, and so has them retried."""
+    faults = [{"fault": "cordon-node", "node": "node-1", "duration": "1m"}]
+    run = check_scene(Scene({"arrival": [0, 0], "duration": 5, "cpu": 8}, 2, {"faults": faults, "watch_latency": "0s"}), theme="faults")
+    assert run.results.scheduler_routes.rejected == 2
+
+
+def test_a_node_that_boots_again_fails_its_jobs_and_restarts_its_services():
+    faults = [{"fault": "fail-node", "node": "node-1", "at": "10s", "duration": "2m"}]
+    options = {"faults": faults, "until": "1h", "score": lambda pod, nodes: nodes.free("cpu")}
+    run = check_scene(Scene({"arrival": [0, 0], "duration": [60, None], "cpu": 1}, 1, options), theme="faults")
+    assert run.results.pods["phase"] == ["Failed", "Running", "Succeeded"]
+
+
+def test_a_job_that_always_fails_is_given_up(monkeypatch):
+    monkeypatch.setattr("kubesim._core.replay.feed.SETBACKS_MAX", 3)
+    faults = [{"fault": "flap-node", "node": "node-1", "duration": "1h", "down": "10s", "up": "20s"}]
+    jobs = {"name": ["a", "b"], "after": ["", "a"], "arrival": [0, 0], "duration": 60, "cpu": 1, "instances": [2, 1]}
+    run = check_scene(Scene(jobs, 1, {"faults": faults}), theme="faults")
+    assert any("given up" in warning for warning in run.results.warnings)
+
+
+def test_endless_failures_stop_a_run_in_which_no_job_can_end(monkeypatch):
+    monkeypatch.setattr("kubesim.studies.replay.player.FUTILE_FAILURES_MAX", 10)
+    faults = [{"fault": "random-failures", "mtbf": "10m", "mttr": "10h"}]
+    run = check_scene(Scene({"arrival": [0, 600], "duration": [5, 5], "cpu": [1, 99]}, 8, {"faults": faults}), theme="faults")
+    assert any("10 failures" in warning for warning in run.results.warnings)
+
+
+def test_a_job_stays_on_a_node_that_never_boots_again():
+    trace = kubesim.read_trace({"arrival": [0], "duration": 60, "cpu": 1})
+    trace.templates = [template._replace(spec=template.spec | {"tolerations": [{"operator": "Exists"}]}) for template in trace.templates]
+    run = check_scene(Scene(trace, 1, {"faults": [{"fault": "fail-node", "node": "node-1", "at": "10s"}]}), theme="faults")
+    assert any("has no power" in warning for warning in run.results.warnings)
 
 
 @pytest.mark.slow

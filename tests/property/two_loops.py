@@ -45,7 +45,7 @@ def options_of(scene):
 def play(scene, seed):
     """Run to the end. With an odd seed, the array loop is interrupted every few events. Most seeds make it use its indexes."""
     options = options_of(scene)
-    jobs = workload.read_workload(scene.jobs, until=options.pop("until", None))
+    jobs = workload.read_workload(scene.jobs, until=options.pop("until", None), faults=options.pop("faults", None))
     slices = []
     with queue_shortcuts(indexed_nodes_min=1 if seed % 4 else 1000) as queue_counts:
         run = jobs.start(jobs.configure({"nodes": scene.nodes, **options}), seed)
@@ -105,7 +105,7 @@ def check_scene(scene, seed=0, theme="plain", how_to_repeat=""):
         raise
     assert array.results.scheduler_routes.loop == "array", how_to_repeat
     assert general.results.scheduler_routes.loop == "general", how_to_repeat
-    if theme in ("plain", "priorities", "shares", "fifo"):  # otherwise the general loop also counts the attempts of its trials
+    if theme in ("plain", "priorities", "shares", "fifo", "faults"):  # otherwise the general loop also counts the attempts of its trials
         for played in (array, general):
             played.seen.append({"attempts": played.results.scheduler_routes})
     if array.results != general.results or array.seen != general.seen:
@@ -142,6 +142,9 @@ def features_of(played):
         "a full node": "Too many pods" in wait_reasons,
         "a batch queue": "held" in wait_reasons,
         "a suspension": "Suspended" in pods["reason"],
+        "a Pod that is evicted from a failed node": "DeletionByTaintManager" in pods["reason"],
+        "a Pod that a drain evicts": "EvictionByEvictionAPI" in pods["reason"],
+        "a Pod that waits for a tainted node": "taint" in wait_reasons and played.player.faults,
         "a time limit": "DeadlineExceeded" in pods["reason"],
         "a Pod that never starts": played.results.metrics["pods_unscheduled"],
     }

@@ -32,6 +32,7 @@ AVOIDED_NODE = {
     "status": {"allocatable": {"cpu": "8", "memory": "8Gi"}},
 }
 BALANCE = {"name": "NodeResourcesBalancedAllocation", "args": {"resources": [{"name": "cpu"}, {"name": "nvidia.com/gpu"}]}}
+FAILURE = [{"fault": "fail-node", "node": "node-1", "at": "1h"}]
 
 
 class Indifferent(ScalarPlugin):
@@ -52,7 +53,9 @@ def on_both_loops(*arguments, **options):
 @pytest.mark.parametrize(
     ("jobs", "options", "reason"),
     [
-        (JOBS, {"faults": [{"fault": "fail-node", "node": "node-1", "at": "1h"}]}, "faults"),
+        (GANGS, {"faults": FAILURE}, "faults beside"),
+        (JOBS, {"faults": FAILURE, "queue": "fifo"}, "faults beside"),
+        ({"arrival": range(33), "duration": 1, "node_selector": [f"a={n}" for n in range(33)]}, {"faults": FAILURE}, "32 sets of"),
         (JOBS, {"scheduler_plugins": [Indifferent]}, "a custom plugin"),
         (JOBS, {"backlog": "upstream"}, 'backlog="upstream"'),
         (JOBS, {"scheduler_config": SchedulerConfig(cycle_ns=1000)}, "cycle_ns"),

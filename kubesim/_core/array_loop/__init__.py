@@ -56,6 +56,7 @@ across them. Read them in this order:
 ``nodes.pxi``       What each node has free; ``devices.pxi`` has its single GPUs
 ``planes.pxi``      The room for each priority, which it computes from the Pods in ``residents.pxi``
 ``batch.pxi``       The calls to a batch queue, which runs with the GIL
+``faults.pxi``      What node faults, and the controllers that react to them, read and change
 ``open_run.pxi``    A run that takes jobs, one instant at a time; ``submit.pxi`` has the methods that its user calls
 ``containers.pxi``  Lists and heaps; ``memory.pxi`` allocates, and ``checks.pxi`` has the checked build's ``require``
 ==================  ======================================================================================================

@@ -65,7 +65,7 @@ cdef class Screen:
         unit.awaited_milli = unit.shape.gpu_milli if lacks_gpu else 0
         if unit.size > 1:
             self.choose_family(unit)
-        elif unit.shape.gpu_milli and self.nodes.residents is not None:  # the screen ignores which GPUs victims and nominated Pods have
+        elif unit.shape.gpu_milli and self.nodes.planes is not None:  # the screen ignores which GPUs victims and nominated Pods have
             self.find_openings(unit.shape.request_C, plane_after(unit.shape.info), since=-1)
             if self.has_opening_for(unit):
                 return False

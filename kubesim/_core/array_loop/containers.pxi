@@ -16,6 +16,7 @@ cdef extern from *:
 cdef struct Event:  # something to do at the present time
     int action  # such as ARRIVE
     Unit *unit  # the unit that has ended, for NOTIFY
+    uint64_t sequence  # that of the kernel's newest event when this one was scheduled
 
 
 cdef struct Write:  # a change to the Pods of a unit, which the watch has yet to deliver

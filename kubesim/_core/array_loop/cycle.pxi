@@ -272,6 +272,7 @@ cdef class Scheduler:
         """Record the node and the GPUs of a single Pod or a member, whose room is taken already."""
         self.nodes.settle(pod, placement.row, placement.devices)
         self.last_bound = pod
+        pod.binding = self.placed_count
         self.store.write_node(pod, member=0, row=placement.row)
         if pod.devices and pod.shape.info.gpu_share:  # the Pod uses a part of one GPU, so record which one
             self.store.log.write(pod, SHARED_GPU, lowest_bit(pod.devices))
@@ -279,7 +280,8 @@ cdef class Scheduler:
     cdef int reject(self, Unit *unit, RejectionCounts *counts, Py_ssize_t nominated_row) except -1 nogil:
         """Let a unit wait, and report why. If it has a row to be nominated to, evict the victims that were found there."""
         cdef int reasons = reason_bits(counts)
-        unit.awaits_room = reasons != 0  # otherwise its selectors allow no node
+        unit.reasons = reasons
+        unit.exclusion = counts.exclusion
         unit.failure_count += 1
         if nominated_row == NO_ROW:
             self.rejected_count += 1

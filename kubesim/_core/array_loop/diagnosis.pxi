@@ -38,6 +38,8 @@ cdef void diagnose(Chooser chooser, const Shape *shape, RejectionCounts *total) 
             (<int32_t *> &counts)[index] += (<int32_t *> &cache.verdict_B[block].counts)[index]
     cache.diagnosed_at = chooser.nodes.version
     total[0] = counts
+    if chooser.nodes.exclusion_M != NULL:
+        total.exclusion = chooser.nodes.exclusion_M[shape.info.mask]
 
 
 cdef void diagnose_block(Nodes nodes, const Shape *shape, const double *request_C, Py_ssize_t block, Verdict *verdict) noexcept nogil:

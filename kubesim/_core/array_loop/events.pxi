@@ -26,6 +26,8 @@ cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
         instant.work_left -= 1
         if loop.kubelets.exit_ns <= instant.now_ns:
             loop.kubelets.exit_next()
+        elif is_fault_event_next(loop, instant):
+            run_fault_event(loop, loop.kubelets.faults)
         elif instant.events.count:
             run_next_event(loop, instant)
         elif loop.kubelets.reports.count:
@@ -37,6 +39,8 @@ cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
         elif next_decision_ns(loop) <= instant.now_ns or is_step_due(loop.store):
             if instant.holds_decision:
                 instant.is_stopped = True
+            elif loop.kubelets.faults is not None:
+                run_fault_event(loop, loop.kubelets.faults)
             else:
                 run_batch_queue(loop, loop.store, instant)
         elif not (loop.has_lone_events and run_lone_events(loop, instant)):
@@ -77,12 +81,13 @@ cdef inline int deliver(Watch watch, Store store, Scheduler scheduler, Kubelets 
             scheduler.on_status(write.unit)
         elif write.change == BOUND:
             store.free_last_status(write.unit)
-            if not has_ended(write.unit):  # it may have been preempted while its binding was in transit
+            if kubelets.on_delivery(write.unit) and not has_ended(write.unit):  # it may have ended while its binding was in transit
                 kubelets.start(write.unit)
         elif write.change == STARTED:
             scheduler.on_started(write.unit)
-        else:  # ENDED, which is the last write to a unit
+        elif write.change == ENDED:  # which is the last write to a unit
             scheduler.on_ended(write.unit)
+            kubelets.on_delivery(write.unit)
             store.free_unit(write.unit)
 
 
@@ -109,14 +114,17 @@ cdef inline int advance_clock(ArrayLoop loop, Instant instant) except -1 nogil:
         return 0
     require(time_ns >= instant.now_ns, "the clock goes back")
     set_clock(loop, instant, time_ns)
-    # An arrival and a delivery may run in either order, because the new Pods miss that delivery anyway.
+    # An arrival and a delivery may run in either order, because the new Pods miss that delivery anyway. Only faults can tell.
+    cdef bint is_arrival_first = loop.feed.arrival_sequence < loop.watch.delivery_sequence
+    if loop.feed.arrival_ns == time_ns and is_arrival_first:
+        append[Event](&instant.events, Event(ARRIVE, NULL, loop.feed.arrival_sequence))
     if loop.watch.arrives_at(time_ns):
         # In most instants, the delivery is the only event. It then need not be scheduled.
-        if min(loop.feed.arrival_ns, loop.kubelets.exit_ns) > time_ns:
+        if min(loop.feed.arrival_ns, loop.kubelets.exit_ns, next_decision_ns(loop)) > time_ns:
             return deliver(loop.watch, loop.store, loop.scheduler, loop.kubelets)
-        instant.schedule(DELIVER, NULL)
-    if loop.feed.arrival_ns == time_ns:
-        instant.schedule(ARRIVE, NULL)
+        append[Event](&instant.events, Event(DELIVER, NULL, loop.watch.delivery_sequence))
+    if loop.feed.arrival_ns == time_ns and not is_arrival_first:
+        append[Event](&instant.events, Event(ARRIVE, NULL, loop.feed.arrival_sequence))
 
 
 cdef inline void set_clock(JobFeed player, Instant instant, int64_t time_ns) noexcept nogil:

@@ -19,6 +19,8 @@ cdef class Feed:
     cdef Instant instant          # the clock
     cdef Store store              # creates the Pods
     cdef int64_t arrival_ns       # when the next job arrives, or NO_TIME
+    cdef uint64_t arrival_sequence  # as in the ``Event`` of that arrival
+    cdef dict setbacks            # as in ``TraceFeed``; None without faults
     cdef Fifo resubmissions       # of ``Resubmission``, the earliest first
     cdef int32_t *finished_pods_J  # how many Pods of each job have finished; NULL if each job has one Pod
     cdef bint has_dependencies    # whether some jobs wait for the end of others. ``index_dependencies`` explains the next three
@@ -59,6 +61,7 @@ cdef class Feed:
             job = self.take_arrival(player)
             if not self.is_blocked(job):
                 self.admit(player, job)
+        self.arrival_sequence = self.instant.kernel.sequence
 
     cdef int admit_followers(self, JobFeed player, Py_ssize_t job) except -1 nogil:
         """Admit the jobs that have arrived, and have waited only for the end of this one."""
@@ -100,7 +103,7 @@ cdef class Feed:
     cdef inline int on_end(self, JobFeed player, const Unit *unit) except -1 nogil:
         """Count a unit that has finished, and stop after the last job. Submit an interrupted unit again."""
         cdef bint ends_job = False
-        if is_interrupted(unit):
+        if is_interrupted(unit) and (self.setbacks is None or not self.gives_up(player, unit)):
             self.resubmit_later(player, unit)
         elif self.count_finished(unit):
             ends_job = True
@@ -112,8 +115,15 @@ cdef class Feed:
                 self.instant.is_stopped = player.stops_when_done
         if player.gate is not None:
             call_on_end(player, self.store, unit, ends_job)
-        if ends_job and self.has_dependencies:
+        if ends_job and self.has_dependencies and (self.setbacks is None or not is_abandoned(player, unit.job)):
             self.admit_followers(player, unit.job)
+
+    cdef bint gives_up(self, JobFeed player, const Unit *unit) except -1 with gil:
+        """Count the interruption of a unit, and return whether its job has had too many."""
+        count_setback(player, self.setbacks, unit.pod, unit.end_state)
+        if is_abandoned(player, unit.job):
+            player.progress.end(unit.pod)
+        return is_abandoned(player, unit.job)
 
     cdef int on_eviction(self, JobFeed player, const Unit *member) except -1 nogil:
         """Count the end of one Pod of a preempted gang. After the first, evict the others; after the last, submit the gang again."""
@@ -153,3 +163,7 @@ cdef class Feed:
         take(&self.resubmissions, &due)
         cdef int64_t preempted_ns = due.time_ns - self.store.plan.latency_ns
         self.store.create(due.pod, preempted_ns)
+
+
+cdef bint is_abandoned(JobFeed player, Py_ssize_t job) except -1 with gil:
+    return job in player.abandoned

@@ -60,7 +60,7 @@ cdef int requeue_members(Scheduler scheduler, GangTrial trial, Unit *gang) excep
     cdef bint may_be_screened = not trial.is_complete and not has_nominated_member(gang)
     cdef bint is_one_entry = may_be_screened and last_role(scheduler.store.view, gang).pod == gang.pod
     gang.stand_in = gang.next_member if is_one_entry else trial.last_refused
-    gang.awaits_room = trial.reasons != 0
+    gang.reasons = trial.reasons
     gang.failure_count += 1
     if may_be_screened and gang.stand_in.seen.nominated_row == NO_ROW:
         scheduler.queue.wait_screened(gang, scheduler.instant.now_ns, lacks_gpu=trial.reasons >> scheduler.nodes.width & 1)

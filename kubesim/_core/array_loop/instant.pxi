@@ -20,6 +20,7 @@ cdef enum:
 cdef class Instant:
     """The only state that all parts of the loop share."""
 
+    cdef EventQueue kernel     # has the events of faults and of a batch queue
     cdef int64_t now_ns        # since the start of the trace
     cdef Fifo events           # the ``Event`` items that are due now, the oldest first
     cdef Py_ssize_t work_left  # until the next check for signals
@@ -32,7 +33,7 @@ cdef class Instant:
 
     cdef inline int schedule(self, int action, Unit *unit) except -1 nogil:
         """Add an event, which runs after those that are due already."""
-        append[Event](&self.events, Event(action, unit))
+        append[Event](&self.events, Event(action, unit, self.kernel.sequence))
 
     cdef inline void count_steps(self, size_t step_count) noexcept nogil:
         self.work_left -= <Py_ssize_t> (step_count // STEPS_PER_WORK)

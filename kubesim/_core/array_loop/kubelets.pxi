@@ -21,6 +21,7 @@ cdef class Kubelets:
     cdef Instant instant             # the clock, and the events that are due now
     cdef Store store                 # stands in for the apiserver
     cdef ProgressTracker tracker     # handles checkpoints and suspensions; None if each attempt simply runs for its job's duration
+    cdef NodeFaults faults           # None if the run has none
     cdef Fifo reports                # of ``Report``: the statuses to write at the end of this instant
     cdef Heap exits                  # of ``Exit``. A cancelled one stays until it is the first
     cdef Py_ssize_t cancelled_count  # how many of those are cancelled
@@ -42,6 +43,10 @@ cdef class Kubelets:
     def __dealloc__(self):
         PyMem_RawFree(self.reports.block)
         PyMem_RawFree(self.exits.block)
+
+    cdef inline bint on_delivery(self, const Unit *unit) except -1 nogil:
+        """Hear that the watch has delivered a binding or an end. Return whether the unit's kubelet runs."""
+        return self.faults is None or self.faults.is_calm or self.faults.on_delivery(unit)
 
     cdef inline int start(self, Unit *unit) except -1 nogil:
         self.report(unit, RUNNING)

@@ -24,7 +24,8 @@ cdef class Nodes:
     cdef Py_ssize_t block_count
     cdef double *free_CN       # plane 0: what the Pods on each row, and those nominated to it, leave
     cdef PlaneCache planes     # the other planes; None with only one rank
-    cdef Residents residents   # the Pods on each row; None with only one rank
+    cdef Residents residents   # the Pods on each row; None with only one rank and no faults
+    cdef int32_t *exclusion_M  # see faults.pxi; NULL without faults
     cdef int64_t *used_NC      # what the Pods on each row request
     cdef uint64_t *unscored_B  # the rows whose ``used_NC`` has changed since ``Scores`` has read it
     cdef Py_ssize_t *unscored_blocks  # the blocks that have such a row, in any order

@@ -114,8 +114,8 @@ cdef class Queue:
         self.instant.count_steps(count)  # this work brings the next check for signals, such as Ctrl-C, closer
         for _ in range(count):
             take(&self.waiting, &entry)
-            # ``awaits_room`` is false if the unit's selectors allow no node, so that more room cannot help it.
-            if (entry.unit.is_in_cohort or entry.unit.awaits_room) and rank_of(entry.unit) <= rank_max:
+            # ``reasons`` is 0 if the unit's selectors allow no node, so that more room cannot help it.
+            if (entry.unit.is_in_cohort or entry.unit.reasons) and rank_of(entry.unit) <= rank_max:
                 self.requeue(&entry, now_ns)
             else:
                 append(&self.waiting, entry)

@@ -45,6 +45,7 @@ cdef struct RejectionCounts:  # stands for the text "0/N nodes are available: ..
     int32_t resolvable          # the rows that could hold the Pod if they were empty
     int32_t without_victims     # those of them that have no Pod of a lower priority
     int32_t candidates          # those of them on which preemption would succeed
+    int32_t exclusion           # stands for the counts of the other rows, if faults change those (faults.pxi)
 
 
 cdef struct Status:  # one version of the status of a pending Pod
@@ -70,6 +71,7 @@ cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, boun
     uint8_t end_state        # how it has ended, or NOT_ENDED
     uint8_t is_working       # whether its containers run
     int64_t start_seconds    # its start time, which ranks it as a victim of preemption
+    int64_t binding          # orders the Pods by when they were bound
     Shape shape              # of its first Pod
 
     # If the scheduler must tell the Pods of a gang apart, by their GPUs or as victims, each also has a record of size 1, a *member*:
@@ -84,13 +86,14 @@ cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, boun
     int32_t nominated_row    # where the scheduler keeps room for it, which its status may not show yet
     int32_t attempt_count    # how often the scheduler has tried it
     int32_t failure_count    # sets its back-off. It includes the retries that the screen has skipped
-    uint8_t awaits_room      # whether the end of another Pod may help it, as upstream's queueing hints decide
+    int32_t exclusion        # as in the ``RejectionCounts`` of its last attempt
+    uint8_t reasons          # a bit for each thing that a row has lacked then. With none, the end of another Pod cannot help it
     uint8_t is_in_cohort     # whether it waits in a cohort. Only then are the fields from ``left`` on set
     uint8_t must_retry       # whether the screen must let it pass, because its status has got a nomination
     uint8_t is_tried         # whether it is nominated, but is being tried, and so leaves no room for itself
     int64_t waits_since_ns   # when it was created, or when its last attempt was preempted
     Status *status           # the newest version of its status
-    Status *seen             # the version that the watch has delivered to the scheduler last
+    Status *seen             # the version that the watch has delivered to the scheduler last; NULL after the binding
     Family *family           # the refusals that it shares with similar gangs; set in a cohort, if it is screened by its roles
 
     # In a cohort, which is a tree of units. The ``failure_count`` and the ``screened_at`` of the root hold for all of them:
@@ -121,7 +124,7 @@ cdef inline bint has_ended(const Unit *unit) noexcept nogil:
 
 cdef inline bint is_interrupted(const Unit *unit) noexcept nogil:
     """Return whether a unit has ended in a way that calls for another attempt."""
-    return unit.end_state == PREEMPTED or unit.end_state == SUSPENDED
+    return unit.end_state not in (NOT_ENDED, COMPLETED, TIMED_OUT)
 
 
 cdef class Plan:

@@ -88,6 +88,7 @@ cdef class Store:
         unit.devices = 0
         unit.attempt_count = 0
         unit.failure_count = 0
+        unit.state_to_report = UNSCHEDULED
         unit.end_state = NOT_ENDED
         unit.is_working = False
         unit.is_in_cohort = False
@@ -161,6 +162,9 @@ cdef class Store:
     # ---- the start and the end ---------------------------------------------------------------------------------------------------
 
     cdef inline int mark_running(self, Unit *unit) except -1 nogil:
+        if self.log.entries(unit.number, READY_NS)[0] != NEVER:  # its node has booted again, and it keeps its start time
+            self.log.write(unit, STATE, RUNNING)
+            return self.watch.publish(READINESS_CHANGED, unit)
         self.record_running(unit)
         self.watch.publish(STARTED, unit)
 
@@ -215,6 +219,7 @@ cdef class Store:
         while unit != NULL:
             require(unit.seen == unit.status, "a binding is delivered before an older status")
             free_record(&self.statuses, unit.status)
+            unit.seen = NULL
             unit = unit.next_member
 
     cdef inline void free_unit(self, Unit *unit) noexcept nogil:

@@ -7,7 +7,7 @@
 # 1 ms, writes at 0 and 0.5 ms both arrive at 1 ms, and one at 1.2 ms arrives at 2.2 ms. A *unit* is a gang or a single Pod.
 
 cdef enum:  # the changes of a ``Write``
-    CREATED, STATUS_UPDATED, BOUND, STARTED, ENDED
+    CREATED, STATUS_UPDATED, BOUND, STARTED, READINESS_CHANGED, ENDED
 
 
 @cython.final
@@ -20,11 +20,15 @@ cdef class Watch:
     cdef Py_ssize_t in_transit_count  # how many of them were sent
     cdef int64_t delivery_ns          # the later instant at which those arrive, or NO_TIME
     cdef bint is_send_scheduled       # whether a SEND event is due
+    cdef bint sends_at_once           # whether ``publish`` may do without that event
+    cdef uint64_t delivery_sequence   # as in the ``Event`` of the next delivery
+    cdef object on_send               # as in ``PodWatch``
 
     def __cinit__(self, Plan plan, Instant instant):
         self.instant = instant
         self.latency_ns = plan.latency_ns
         self.delivery_ns = NO_TIME
+        self.sends_at_once = plan.latency_ns != 0
 
     def __dealloc__(self):
         PyMem_RawFree(self.writes.block)
@@ -33,17 +37,26 @@ cdef class Watch:
         """Add a write, which is sent after the events that are due already."""
         require(unit.number != FREED, "a freed unit is written")
         append[Write](&self.writes, Write(change, unit))
-        if self.latency_ns and not self.instant.events.count:
+        if self.sends_at_once and not self.instant.events.count:
             # SEND would be the next event, and would schedule no other in this instant. So sending now gives the same order.
             self.send()
-        elif not self.is_send_scheduled:
+        else:
+            self.schedule_send()
+
+    cdef inline int schedule_send(self) except -1 nogil:
+        if not self.is_send_scheduled:
             self.is_send_scheduled = True
             self.instant.schedule(SEND, NULL)
 
     cdef inline int send(self) except -1 nogil:
         """Put the new writes in transit."""
-        if not self.in_transit_count:
+        if self.on_send is not None:
+            with gil:
+                self.on_send()
+                self.on_send = None
+        if not self.in_transit_count and self.writes.count:
             if self.latency_ns:
+                self.delivery_sequence = self.instant.kernel.sequence
                 self.delivery_ns = self.instant.now_ns + self.latency_ns
             else:
                 self.instant.schedule(DELIVER, NULL)

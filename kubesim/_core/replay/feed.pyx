@@ -209,16 +209,7 @@ cdef class TraceFeed(JobFeed):
         return 0 if self.unfinished_J[job] else self.end_job(job)
 
     cdef int count_setback(self, Py_ssize_t unit, int state) except -1:
-        """Count an eviction or a failure of a unit. After too many without any saved work, give the job up so that the replay can end."""
-        if is_deliberate(state) or self.progress.remaining_ns(unit) == ENDLESS:  # a unit that runs forever is not expected to finish
-            return 0
-        saved_ns = self.progress.done_ns(unit)
-        previous_saved_ns, count = self.setbacks.get(unit, (saved_ns, 0))
-        count = count + 1 if previous_saved_ns == saved_ns else 1
-        self.setbacks[unit] = (saved_ns, count)
-        if count >= SETBACKS_MAX:
-            self.abandoned[self.job_P[unit]] = unit
-        return 0
+        return count_setback(self, self.setbacks, unit, state)
 
     cdef int resubmit_later(self, Py_ssize_t unit) except -1:
         """Submit an interrupted unit again after one watch latency, or hand it to the batch queue if there is one."""
@@ -289,6 +280,19 @@ cdef inline int count_down_gang(TraceFeed feed, Py_ssize_t job, Py_ssize_t unit)
 
 cdef inline bint is_deliberate(int state) noexcept:
     return state == PREEMPTED or state == SUSPENDED
+
+
+def count_setback(JobFeed feed, dict setbacks, Py_ssize_t unit, int state):
+    """Count an eviction or a failure of a unit. After too many without any saved work, give the job up so that the replay can end."""
+    if is_deliberate(state) or feed.progress.remaining_ns(unit) == ENDLESS:  # a unit that runs forever is not expected to finish
+        return 0
+    saved_ns = feed.progress.done_ns(unit)
+    previous_saved_ns, count = setbacks.get(unit, (saved_ns, 0))
+    count = count + 1 if previous_saved_ns == saved_ns else 1
+    setbacks[unit] = (saved_ns, count)
+    if count >= SETBACKS_MAX:
+        feed.abandoned[int(feed.trace.job_P[unit])] = unit
+    return 0
 
 
 def index_dependencies(after_E2, Py_ssize_t job_count):

@@ -39,6 +39,6 @@ These Pods are always retried as upstream retries them:
 """
 
 from kubesim.scheduler.backlog.gangs import PendingGang
-from kubesim.scheduler.backlog.screen import BacklogScreen
+from kubesim.scheduler.backlog.screen import REPORTED_PODS_MAX, BacklogScreen
 
-__all__ = ["BacklogScreen", "PendingGang"]
+__all__ = ["REPORTED_PODS_MAX", "BacklogScreen", "PendingGang"]

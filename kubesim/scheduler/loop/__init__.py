@@ -1,5 +1,6 @@
 """The scheduler's main loop: pop a Pod from the queue, let the scheduling engine choose a node, and then bind or requeue the Pod."""
 
+from kubesim.scheduler.loop.changes import node_changes
 from kubesim.scheduler.loop.dry_run import (
     DryRun,
     Limits,
@@ -10,4 +11,13 @@ from kubesim.scheduler.loop.dry_run import (
 )
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 
-__all__ = ["DryRun", "Limits", "SchedulingLoop", "are_filters_node_local", "are_filters_pure", "foretells_nodes", "gang_fits_by_preemption"]
+__all__ = [
+    "DryRun",
+    "Limits",
+    "SchedulingLoop",
+    "are_filters_node_local",
+    "are_filters_pure",
+    "foretells_nodes",
+    "gang_fits_by_preemption",
+    "node_changes",
+]

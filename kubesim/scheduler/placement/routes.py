@@ -75,7 +75,7 @@ class Routes(_ExtraSlots):
         python: The number of all other attempts by their reason, the most frequent first.
         loop: For a replay on the scheduler alone (direct mode), ``"array"`` if it took the fully compiled event loop, and otherwise
             ``"general"``. Empty for any other run.
-        loop_reason: The feature that kept the replay from the array loop, such as ``"faults"``.
+        loop_reason: The feature that kept the replay from the array loop, such as ``"an allocator"``.
         plugins: The ``PluginWork`` of each custom plugin that filters or scores, by its name, and under ``"score"`` that of a score
             function. ``astuple``, ``asdict`` and ``vars`` omit it, and the next two attributes.
         queue_search: ``"index"`` if the batch queue of a replay has used its index of the nodes, and ``"plain"`` if it has gone through

@@ -280,6 +280,10 @@ class Player(JobFeed):
         """Return the scheduler's record of each Pod of the trace that is bound to or assumed on any node."""
         return {pod: info for row in range(self.engine.row_count) for pod, info in self.infos_on(row)}
 
+    def placed_pods(self) -> set[int]:
+        """Return the Pods of the trace that are bound to or assumed on any node."""
+        return set(self.placed_infos())
+
     def node_labels(self, name: str) -> Mapping[str, str]:
         """Return the labels of a node that runs."""
         raise NotImplementedError
@@ -332,7 +336,7 @@ class Player(JobFeed):
     def _jobs_without_power(self) -> set[int]:
         """Return the jobs that are meant to end and have all Pods of a unit on nodes, but do not work there."""
         progress = self.progress
-        placed = set(self.placed_infos())
+        placed = self.placed_pods()
         jobs = set()
         for unit in set(map(progress.unit_of, placed)):
             is_stuck = not progress.is_working(unit) and progress.remaining_ns(unit) < ENDLESS_NS

@@ -25,6 +25,7 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.time import SECOND
 from kubesim.results.attempts import cause
 from kubesim.scheduler import NodeTable, PlainProfile, PodInfo, SchedulingEngine
+from kubesim.scheduler.runtime import NodeVerdicts
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.arrays.supported import Unsupported, check_profile
 from kubesim.studies.replay.direct.fixed_nodes import TIES
@@ -157,8 +158,8 @@ def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, 
     plan.priority_count = len(priorities)
     plan.infos = np.array(list(numbers), np.int64)
     plan.info_T = np.array(info_T, np.int64)
-    _set_masks(plan, masks)
-    _set_wait_reasons(plan, masks, trace)
+    _set_classes(plan, masks)
+    set_masks(plan, masks, trace)
 
 
 def _find_masks(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, templates: Sequence[Template]) -> tuple[list[Mask], list[int]]:
@@ -170,7 +171,7 @@ def _find_masks(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, tem
     for template in templates:
         spec = selectors_of(template)
         if spec not in index_by_spec:
-            pod = engine.parse(_sample_pod(template))
+            pod = engine.parse(sample_pod(template))
             mask = _mask_of(plan, profile, pod)
             index_by_spec[spec] = index_by_rules.setdefault(pod.facts.node_rules, len(masks))
             if index_by_spec[spec] == len(masks):
@@ -186,31 +187,36 @@ def selectors_of(template: Template) -> str:
 
 def mask_of_template(plan: Plan, engine: SchedulingEngine, template: Template) -> Mask:
     """Return the mask of a template that the plan need not have. Raises Unsupported."""
-    return _mask_of(plan, engine.plain_profile(), engine.parse(_sample_pod(template)))
+    return _mask_of(plan, engine.plain_profile(), engine.parse(sample_pod(template)))
 
 
 def _mask_of(plan: Plan, profile: PlainProfile, pod: PodInfo) -> Mask:
     verdicts = profile.verdicts(pod)
     if isinstance(verdicts, str):
         raise Unsupported(verdicts)
+    return mask_of_verdicts(plan, verdicts)
+
+
+def mask_of_verdicts(plan: Plan, verdicts: NodeVerdicts) -> Mask:
+    """Return the mask that the filters' results show now."""
     allowed_B = np.packbits(verdicts.open_N[: plan.allocatable_CN.shape[1]], bitorder="little").view(np.uint64)
     return Mask(allowed_B, [text for _, rejection, _ in verdicts.rejections() for text in rejection.reasons])
 
 
-def _sample_pod(template: Template) -> dict[str, object]:
+def sample_pod(template: Template) -> dict[str, object]:
+    """Return a Pod of a template, without requests."""
     metadata = {"name": "sample", "uid": "sample", "namespace": template.namespace}
     return {"metadata": metadata, "spec": {**SPEC_DEFAULTS, "containers": [{"name": "main", "image": IMAGE}], **template.spec}}
 
 
-def _set_masks(plan: Plan, masks: list[Mask]) -> None:
-    """Store the masks as bits in both directions: the rows of each mask, and the masks that allow each row."""
+def _set_classes(plan: Plan, masks: list[Mask]) -> None:
+    """Store the masks that allow each row, as bits."""
     allowed_MB = np.array([mask.allowed_B for mask in masks])
     # A row has only one word for its masks, so several masks may share a bit, their *class*.
     classes_N = np.zeros(plan.allocatable_CN.shape[1], np.uint64)
     for bit in range(min(len(masks), CLASS_COUNT)):
         allowed_B = np.bitwise_or.reduce(allowed_MB[bit::CLASS_COUNT])
         classes_N |= np.unpackbits(allowed_B.view(np.uint8), bitorder="little") * np.uint64(1 << bit)
-    plan.allowed_MB = allowed_MB
     plan.classes_N = classes_N
 
 
@@ -221,8 +227,9 @@ def replace_mask(plan: Plan, number: int, mask: Mask) -> None:
     plan.cause_of.mask_reasons_M[number] = mask.reasons
 
 
-def _set_wait_reasons(plan: Plan, masks: list[Mask], trace: Trace) -> None:
-    """Give the plan the function that puts into words why a Pod fits nowhere."""
+def set_masks(plan: Plan, masks: list[Mask], trace: Trace) -> None:
+    """Store the rows of each mask, and the function that puts into words why a Pod fits nowhere."""
+    plan.allowed_MB = np.array([mask.allowed_B for mask in masks])
     # What any other node can lack, in the order of the loop's columns.
     shortages = [*(f"Insufficient {name}" for name in trace.resources), "Too many pods", PlainProfile.no_gpu_reason]
     plan.cause_of = _WaitReasons([mask.reasons for mask in masks], shortages)

@@ -13,7 +13,7 @@ from kubesim._core.replay.store import DirectPodStore
 from kubesim.api.problems import Problem
 from kubesim.faults.contract import Eviction, Provider, Target
 from kubesim.faults.effects import ActiveEffects
-from kubesim.faults.injector import Injector
+from kubesim.faults.injector import Entry, Injector
 from kubesim.faults.node_states import NodeStates
 from kubesim.results.attempts import State
 from kubesim.studies.replay.direct.nodes import DirectNodes
@@ -50,6 +50,10 @@ class DirectTarget:
         """Add a warning, unless it is already there."""
         if problem not in self.warnings:
             self.warnings.append(problem)
+
+    def log_since(self, origin_ns: int) -> list[Entry]:
+        """Return what the faults have done, with times that count from ``origin_ns``."""
+        return [entry._replace(time_ns=entry.time_ns - origin_ns) for entry in self.faults.log]
 
     def provider(self) -> Provider | None:
         """Return the autoscaler's simulated cloud, or None without an autoscaler."""

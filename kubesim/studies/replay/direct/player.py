@@ -106,11 +106,8 @@ class DirectPlayer(Player, TraceFeed):
         """Add the configured nodes, and return them. It is faster to leave out the fields that their kubelets would add."""
         # The states that each node has had. The names are sorted, as a cluster lists them.
         self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
-        numbers = {name: self._attempt_log.add_node(name) % NODE_COUNT_MAX for name in self._node_history}  # they determine the addresses
-        nodes = list(config.nodes)
-        if with_kubelet_fields:
-            now_ns = self._store.steps.kernel.now_ns
-            nodes = [complete_node(node, numbers[name_of(node)], KUBELET.node_capacity, KUBELET.version, now_ns) for node in nodes]
+        self._attempt_log.node_numbers.update(zip(self._node_history, count()))
+        nodes = registered_nodes(config, self._store.steps.kernel.now_ns) if with_kubelet_fields else list(config.nodes)
         for node in nodes:
             self._node_history[name_of(node)].append(NodeState(0, node, ready=True))
             self.engine.add_node(node)
@@ -199,7 +196,7 @@ class DirectPlayer(Player, TraceFeed):
         if isinstance(trace, ElasticTrace):  # an allocator may have resized jobs, so give each job the Pods that it has had
             trace, pod_A, times = trace.settle(trace.lasting_numbers(attempts.pod_A), times)
             attempts = attempts._replace(pod_A=pod_A)
-        fault_log = [entry._replace(time_ns=entry.time_ns - self.origin_ns) for entry in (self.faults.log if self.faults else ())]
+        fault_log = self._fault_target.log_since(self.origin_ns) if self._fault_target else []
         tabulate = partial(tabulate_replay, trace, attempts, times, warnings=list(self._node_warnings()), faults=fault_log)
         if self.autoscaler is None:
             nodes = NodeVersions(self._node_history) if self._fixed_nodes is None else self._fixed_nodes.versions
@@ -230,16 +227,25 @@ class DirectPlayer(Player, TraceFeed):
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
     def _record_node(self, name: str, node: Object | None) -> None:
-        """Add a state to a node's history if the node is new, is deleted (None), or has changed its readiness."""
-        states = self._node_history.setdefault(name, [])
-        is_ready = node is not None and is_true(node, "Ready")
-        if not states or node is None or states[-1].ready != is_ready:
-            states.append(NodeState(self.now_ns, node, is_ready))
+        record_node(self._node_history.setdefault(name, []), node, self.now_ns)
         self._nodes_changed()
 
     def node_labels(self, name: str) -> Mapping[str, str]:
         """Return the labels of a node that runs, with those that its kubelet adds."""
         return labels_of(with_node_defaults(self._node_history[name][0].node or {}, index=0))
+
+
+def registered_nodes(config: ClusterConfig, now_ns: int) -> list[Object]:
+    """Return the configured nodes, as their kubelets register them. Their order by name determines their addresses."""
+    numbers = {name: number % NODE_COUNT_MAX for number, name in enumerate(sorted(map(name_of, config.nodes)))}
+    return [complete_node(node, numbers[name_of(node)], KUBELET.node_capacity, KUBELET.version, now_ns) for node in config.nodes]
+
+
+def record_node(states: list[NodeState], node: Object | None, now_ns: int) -> None:
+    """Add a state to a node's history if the node is new, is deleted (None), or has changed its readiness."""
+    is_ready = node is not None and is_true(node, "Ready")
+    if not states or node is None or states[-1].ready != is_ready:
+        states.append(NodeState(now_ns, node, is_ready))
 
 
 def origin_ns_of(config: ClusterConfig) -> int:
