@@ -147,6 +147,13 @@ def test_fifo_without_score_plugins_searches_on_after_the_only_free_node():
     assert run.results.pods["node"][3:] == run.results.pods["node"][1:3]
 
 
+@pytest.mark.parametrize("seed", [100439, 100774])
+def test_the_trial_of_a_job_that_may_not_be_placed_counts_as_an_attempt(seed):
+    run = check_drawn_scene(seed, "fifo")
+    assert draw_scene(seed, "fifo").options["borrowing"]
+    assert run.results.scheduler_routes.rejected
+
+
 def test_a_fault_at_the_start_precedes_the_first_arrivals():
     """The node's taint arrives after the Pods have failed, and so has them retried."""
     faults = [{"fault": "cordon-node", "node": "node-1", "duration": "1m"}]

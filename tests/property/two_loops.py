@@ -105,7 +105,7 @@ def check_scene(scene, seed=0, theme="plain", how_to_repeat=""):
         raise
     assert array.results.scheduler_routes.loop == "array", how_to_repeat
     assert general.results.scheduler_routes.loop == "general", how_to_repeat
-    if theme in ("plain", "priorities", "shares", "fifo", "faults"):  # otherwise the general loop also counts the attempts of its trials
+    if theme in ("plain", "priorities", "shares", "fifo", "faults"):  # for other queues and for gangs, the general loop makes more trials
         for played in (array, general):
             played.seen.append({"attempts": played.results.scheduler_routes})
     if array.results != general.results or array.seen != general.seen:

@@ -249,10 +249,13 @@ cdef class Scheduler:
         if not fits:
             diagnose(self.chooser, &shape, &counts)
         self.placer.undo(&shape, unit.pod)
-        if not fits:
-            if not counts.candidates:
-                return False
+        if fits:  # a trial counts as an attempt
+            self.placed_count += unit.size
+        elif not counts.candidates:
             self.rejected_count += 1
+            return False
+        else:
+            self.preempting_count += 1
             keep_only_filter_counts(&counts)
             self.store.write_failure(unit, &counts, reason_bits(&counts), NO_ROW)
         self.parked_P[unit.pod] = unit
