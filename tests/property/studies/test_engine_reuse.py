@@ -5,6 +5,7 @@ import random
 import weakref
 from collections import Counter
 from contextlib import nullcontext, suppress
+from itertools import permutations
 from types import ModuleType
 
 import numpy as np
@@ -13,6 +14,7 @@ import pytest
 import kubesim
 from kubesim.studies.replay import reuse
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
+from kubesim.testing import builders
 from tests.studies.modes import general_loop
 
 pytestmark = pytest.mark.slow
@@ -122,6 +124,34 @@ def test_reuse_cannot_be_seen(episodes, feature, monkeypatch, seeds=(0, 1)):
     monkeypatch.setattr(reuse, "_cluster_key", lambda workload, options: None)
     monkeypatch.setattr(FixedNodes, "suits", lambda spare, config, trace: False)
     assert found == [read_afterwards(episodes(seed, feature)) for seed in seeds]
+
+
+def draw_trace(rng, need):
+    """Return a trace that needs another configuration of the cluster than a plain one, as ``Workload.trace_needs`` says."""
+    jobs = draw_jobs(rng, need if need in FEATURES else "plain")
+    trace = kubesim.read_trace(jobs | {"instances": 130, "cpu": 0.01} if need == "a Pod per core" else jobs)
+    trace.is_pod_per_core = need == "a Pod per core"
+    if need == "own nodes":
+        trace.nodes = [builders.node(f"own-{number}", cpu="9", memory="9Gi", pods="110") for number in range(2)]
+    return trace
+
+
+def outcome_of(trace, nodes, mode):
+    results = kubesim.replay(trace, nodes, mode=mode, until="100s")
+    return results, results.warnings, results.scheduler_routes
+
+
+@pytest.mark.parametrize("nodes", [2, [{"cpu": 128, "memory": "32Gi", "gpu": 2}]], ids=["counted", "listed"])
+@pytest.mark.parametrize(("earlier", "later"), list(permutations(["plain", "gangs", "shares", "own nodes", "a Pod per core"], 2)))
+def test_a_setup_serves_no_trace_with_other_needs(earlier, later, nodes):
+    rng = random.Random(0)
+    trace = draw_trace(rng, later)
+    for mode in ("auto", "cluster") if later == "gangs" else ("auto",):  # only a cluster needs the API of gangs
+        kubesim.clear_caches()
+        expected = outcome_of(trace, nodes, mode)
+        kubesim.clear_caches()
+        outcome_of(draw_trace(rng, earlier), nodes, "auto")
+        assert outcome_of(trace, nodes, mode) == expected
 
 
 @pytest.mark.parametrize("feature", FEATURES)
