@@ -55,7 +55,7 @@ def on_both_loops(*arguments, **options):
     [
         (GANGS, {"faults": FAILURE}, "faults beside"),
         (JOBS, {"faults": FAILURE, "queue": "fifo"}, "faults beside"),
-        ({"arrival": range(33), "duration": 1, "node_selector": [f"a={n}" for n in range(33)]}, {"faults": FAILURE}, "32 sets of"),
+        ({"arrival": range(33), "duration": 1, "cpu": 1, "node_selector": [f"a={n}" for n in range(33)]}, {"faults": FAILURE}, "32 sets"),
         (JOBS, {"scheduler_plugins": [Indifferent]}, "a custom plugin"),
         (JOBS, {"backlog": "upstream"}, 'backlog="upstream"'),
         (JOBS, {"scheduler_config": SchedulerConfig(cycle_ns=1000)}, "cycle_ns"),
