@@ -220,6 +220,22 @@ def test_the_extra_columns_of_the_given_jobs_stay_and_are_empty_for_later_ones()
     assert "weight" not in ignored
 
 
+def test_the_calls_of_a_rank_function_after_a_job_of_no_duration_depend_on_no_later_job():
+    def first_calls(play, rows):
+        calls = []
+        queue = kubesim.BatchQueue(rank=lambda jobs, now: calls.append((now, jobs.index.tolist())) or jobs.arrival)
+        play(rows, NODE * 2, queue=queue, tie_break="first")
+        return [jobs for now, jobs in calls if now == 0]
+
+    def play_open(rows, nodes, **options):
+        ends_of(start(rows, nodes, **options))
+
+    alike = [{"arrival": 0, "duration": duration, "cpu": 8} for duration in (0, 5, 5, 5)]
+    expected = first_calls(kubesim.replay, alike)
+    assert first_calls(play_open, alike) == expected
+    assert first_calls(kubesim.replay, [*alike, {"arrival": 99, "duration": 1, "cpu": 1}]) == expected
+
+
 def test_a_rank_function_that_fails_names_the_job_and_needs_a_reset():
     run = start(queue=kubesim.BatchQueue(rank=lambda jobs, now: np.where(jobs.name == "bad-1", np.nan, 0)))
     run.submit(arrival=5, duration=1, cpu=1, name="bad-1")

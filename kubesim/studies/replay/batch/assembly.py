@@ -103,7 +103,11 @@ def attach_queue(
     if queue.backfill:
         nodes.add_timeline()
     is_delayed = bool(config.watch_latency_ns or player.cycle_ns)
-    nodes.follow_arrivals(plans_ahead=bool(queue.backfill or queue.suspend), waits_beside_free_slots=quota is not None or is_delayed)
+    nodes.follow_arrivals(
+        plans_ahead=bool(queue.backfill or queue.suspend),
+        shows_decisions=callable(queue.rank) and not is_delayed,
+        waits_beside_free_slots=quota is not None or is_delayed,
+    )
     trials = _new_trials(player)
     fit = FitTest(nodes.node_resources, trials, nodes.trial_needs(needs_scheduler))
 
