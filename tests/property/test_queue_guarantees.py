@@ -127,6 +127,10 @@ def test_with_conservative_a_lower_priority_does_not_move_into_the_room_of_the_f
     check_case(draw_case(seed, never=CLUSTER_FEATURES, queue="conservative"))
 
 
+def test_a_job_backfills_beside_the_nodes_that_a_dry_run_has_reserved_for_unequal_pods():
+    check_case(draw_case(41003436, always=["quotas"], never=CLUSTER_FEATURES, queue="fairshare"))
+
+
 def test_the_cases_reach_each_check():
     counts = Counter()
     for theme in THEMES.values():

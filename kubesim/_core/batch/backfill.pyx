@@ -50,6 +50,8 @@ cdef class EasyReservation:
         if needs_trial(self):
             self.start_ns, rows = forecast.first_trial(self.unit, &lower)
             forecast.trial_start_ns = self.start_ns
+            if forecast.trial_rows is not None:  # later units keep clear of the booked nodes, so a joint trial must try those
+                forecast.trial_rows = rows
             forecast.book_rows(self.unit, rows, self.start_ns)
         else:
             self.start_ns = forecast.book_earliest(self.unit, &lower, from_ns=forecast.timeline.now_ns + 1, before_ns=ENDLESS)
