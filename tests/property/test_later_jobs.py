@@ -67,6 +67,16 @@ def test_with_conservative_a_later_job_changes_no_start(seed):
         raise Counterexample(f"the jobs from j{count} on change a start", whole=whole, beginning=beginning, **case._asdict())
 
 
+@pytest.mark.parametrize("fault", ["fail-node", "cordon-node"])
+def test_a_fault_of_a_node_that_only_a_later_job_may_use_does_not_change_the_past(fault):
+    """A fault makes the queue decide, and ``las`` then suspends the job that has run longer."""
+    jobs = [{"arrival": arrival, "duration": 300, "cpu": 4, "node_selector": "pool=a"} for arrival in (0, 1)]
+    jobs.append({"arrival": 5000, "duration": 10, "cpu": 4, "node_selector": "pool=b"})
+    nodes = [{"name": pool, "labels": f"pool={pool}", "cpu": 4, "memory": "8Gi"} for pool in "ab"]
+    faults = [{"fault": fault, "node": "b", "at": "50s", "duration": "100s"}]
+    check_past(Case(jobs, nodes, {"queue": "las", "faults": faults}), count=2)
+
+
 @pytest.mark.parametrize("queue", ["backfill", "conservative"])
 def test_slots_are_counted_until_an_unlike_job_arrives(queue):
     """The second job gets 8 of the 16 cores when the first ends, on whichever nodes. So the 6 of the third do not delay it."""

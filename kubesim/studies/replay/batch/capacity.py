@@ -49,6 +49,7 @@ class NodeCapacity:
         self.mask_J: Ints = derived.by_template(self._mask_T.__getitem__)
         self.arrived_masks: list[int] | None = None
         self._open_to_arrived = (0, np.zeros(0, bool))  # how many of those masks are in the array, and which nodes they have
+        self._rows_in_service = self._read_rows_in_service()
         self._read_or_restore(key=(resource_names, specs))
         self._next_spare_mask = len(specs)
         if isinstance(player.trace, OpenTrace) and player.trace.spare_mask_count:
@@ -104,7 +105,7 @@ class NodeCapacity:
         return [player.engine.parse(player.pods.stored_object(pod, uid="sample")) for pod in pods]
 
     def refresh(self) -> bool:
-        """Read the node table again, and return whether the capacity or the masks have changed."""
+        """Read the node table again, and return whether the capacity, the masks or the nodes in service have changed."""
         table = self.table
         count = table.row_count
         columns = [table.column(name) for name in self._resource_names]
@@ -119,8 +120,12 @@ class NodeCapacity:
 
         size_NC = np.ascontiguousarray(_padded(size_NC, like=self.size_NC), np.int64)
         allowed_MN = _padded(allowed_MN, like=self.allowed_MN)
-        if np.array_equal(size_NC, self.size_NC) and np.array_equal(allowed_MN, self.allowed_MN):
+        # A fault must count even if no job may use its node. Otherwise a later job that may would add a decision to the past.
+        rows_in_service = self._read_rows_in_service()
+        is_same_service = rows_in_service == self._rows_in_service
+        if is_same_service and np.array_equal(size_NC, self.size_NC) and np.array_equal(allowed_MN, self.allowed_MN):
             return False
+        self._rows_in_service = rows_in_service
         self.size_NC = size_NC
         self.allowed_MN = allowed_MN
         self._open_to_arrived = (0, np.zeros(0, bool))
@@ -184,6 +189,15 @@ class NodeCapacity:
         """Return whether a Pod from outside the trace is on a node, and has a lower priority than this."""
         infos = (info for row in range(self.table.row_count) for info in self.table.pods[row].values())
         return any(info.facts.priority < priority and not self._player.is_trace_pod(info) for info in infos)
+
+    def _read_rows_in_service(self) -> list[int]:
+        """In a replay with faults, return the rows of the nodes that are neither gone, cordoned nor tainted for a condition."""
+        if not self._interference.has_faults:
+            return []
+        table = self.table
+        is_tainted_N = table.evaluate_taints(lambda taints: any(key.startswith("node.kubernetes.io/") for key, _, _ in taints), None)
+        is_out_N = (is_tainted_N != 0) | (table.unschedulable_N[: table.row_count] != 0)
+        return np.flatnonzero(table.named_N(None) & ~is_out_N).tolist()
 
     def _used_by_others(self, count: int) -> Ints:
         """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""
