@@ -236,6 +236,27 @@ def test_the_calls_of_a_rank_function_after_a_job_of_no_duration_depend_on_no_la
     assert first_calls(kubesim.replay, [*alike, {"arrival": 99, "duration": 1, "cpu": 1}]) == expected
 
 
+@pytest.mark.parametrize("queue", ["drf", kubesim.BatchQueue(blocking=False)], ids=["drf", "not blocking"])
+def test_the_starts_after_a_job_of_no_duration_depend_on_no_later_job(queue):
+    jobs = [("a", 0, 1), ("b", 5, 1), ("b", 5, 2), ("a", 5, 1)]
+    alike = [{"arrival": 0, "duration": time, "cpu": 8, "owner": owner, "instances": size, "gang": True} for owner, time, size in jobs]
+    options = {"nodes": NODE * 3, "queue": queue, "tie_break": "first"}
+    run = start(alike, **options)
+    ends_of(run)
+    expected = kubesim.replay(alike, **options).jobs["started"]
+    assert run.results().jobs["started"] == expected
+    assert kubesim.replay([*alike, {"arrival": 99, "duration": 1, "cpu": 1}], **options).jobs["started"][:4] == expected
+
+
+def test_equal_shares_of_a_gpu_are_not_counted_as_slots():
+    run = start(nodes=[{"count": 2, "cpu": 8, "memory": "32Gi", "gpu": 2}], queue="drf")
+    for _ in range(8):
+        run.submit(duration=10, cpu=1, gpu=0.6)
+    ends_of(run)
+    assert run.results().jobs["started"] == [0] * 4 + [10] * 4
+    assert run.results().scheduler_routes.rejected == 0  # the queue has released no Pod too early
+
+
 def test_a_rank_function_that_fails_names_the_job_and_needs_a_reset():
     run = start(queue=kubesim.BatchQueue(rank=lambda jobs, now: np.where(jobs.name == "bad-1", np.nan, 0)))
     run.submit(arrival=5, duration=1, cpu=1, name="bad-1")

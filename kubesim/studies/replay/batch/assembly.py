@@ -103,11 +103,7 @@ def attach_queue(
     if queue.backfill:
         nodes.add_timeline()
     is_delayed = bool(config.watch_latency_ns or player.cycle_ns)
-    nodes.follow_arrivals(
-        plans_ahead=bool(queue.backfill or queue.suspend),
-        shows_decisions=callable(queue.rank) and not is_delayed,
-        waits_beside_free_slots=quota is not None or is_delayed,
-    )
+    nodes.follow_arrivals(_does_model_matter(queue, quota, is_delayed), waits_beside_free_slots=quota is not None or is_delayed)
     trials = _new_trials(player)
     fit = FitTest(nodes.node_resources, trials, nodes.trial_needs(needs_scheduler))
 
@@ -181,6 +177,16 @@ def _new_trials(player: Player) -> ArrayTrials | SchedulerTrials:
     if isinstance(player, ArrayLoop):
         return ArrayTrials(player)
     return PluginTrials(player) if player.engine.filters.has_users_plugins else SchedulerTrials(player)
+
+
+def _does_model_matter(queue: BatchQueue, quota: Quota | None, is_delayed: bool) -> bool:
+    """Return whether a result can depend on whether the queue counts slots or nodes.
+
+    That is so if the queue plans ahead. It is also so after a job of no duration, which the queue frees only in its next decision: the two
+    models may then start a later job in different decisions of that instant. Only a fixed order without overtaking hides that.
+    """
+    has_fixed_sequence = queue.blocking and queue.rank in (None, "fifo", "sjf") and quota is None
+    return bool(queue.backfill or queue.suspend or not (has_fixed_sequence or is_delayed))
 
 
 def _why_no_sparse_plan(player: Player, queue: BatchQueue, quota: Quota | None, timing: Timing, needs_scheduler: bool) -> str:

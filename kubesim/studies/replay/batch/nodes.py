@@ -134,20 +134,18 @@ class QueueNodes:
         self.timeline = Timeline(self.node_resources)
         self.timeline.resize()
 
-    def follow_arrivals(self, plans_ahead: bool, shows_decisions: bool, waits_beside_free_slots: bool) -> None:
+    def follow_arrivals(self, does_model_matter: bool, waits_beside_free_slots: bool) -> None:
         """Let the model depend only on the jobs that have arrived.
 
         Args:
-            plans_ahead: Whether the queue backfills or suspends. Otherwise the details of the model change no result.
-            shows_decisions: Whether a rank function sees each decision. After a job of no duration, slots and nodes may differ in
-                whether the next job starts in the same decision or in another of that instant.
+            does_model_matter: Whether the simplifications of ``NodeModel`` can change a result.
             waits_beside_free_slots: Whether a job may have to wait although the nodes have room, as for a quota.
         """
         has_several_masks = len(self.capacity.allowed_MN) > 1
-        if self._is_merged or not (plans_ahead or shows_decisions or has_several_masks):
+        if self._is_merged or not (does_model_matter or has_several_masks):
             return
-        may_pool = (plans_ahead or shows_decisions) and self._may_pool and len(self.capacity.size_NC) > 1
-        self.model = NodeModel(self.node_resources, self.timeline, may_pool, waits_beside_free_slots, hides_gpus=plans_ahead)
+        may_pool = does_model_matter and self._may_pool and len(self.capacity.size_NC) > 1
+        self.model = NodeModel(self.node_resources, self.timeline, may_pool, waits_beside_free_slots, hides_gpus=does_model_matter)
         if has_several_masks:
             self.capacity.arrived_masks = self.model.masks
 
