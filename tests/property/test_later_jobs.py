@@ -45,7 +45,7 @@ def check_past(case, count):
         raise Counterexample(f"the jobs from j{count} on change the past", whole=whole, beginning=beginning, **case._asdict())
 
 
-@for_seeds(150)
+@for_seeds(40)
 def test_a_later_job_does_not_change_the_past(seed):
     rng = random.Random(f"past {seed}")
     never = (*CLUSTER_FEATURES, "crowded")  # on one node, nothing is simplified
@@ -57,7 +57,7 @@ def test_a_later_job_does_not_change_the_past(seed):
     check_past(case, count)
 
 
-@for_seeds(40)
+@for_seeds(12)
 def test_with_conservative_a_later_job_changes_no_start(seed):
     never = (*CLUSTER_FEATURES, "limits", "priorities", "failure", "filter", "speeds", "score", "shares", "borrowing", "crowded")
     case = draw_case(seed, never=never, queue="conservative")

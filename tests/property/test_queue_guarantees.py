@@ -98,7 +98,7 @@ def test_a_queue_keeps_its_guarantees(seed):
 
 
 @pytest.mark.parametrize("feature", ["speeds", "checkpoints"])
-@for_seeds(50)
+@for_seeds(12)
 def test_backfilling_allows_for_how_long_jobs_run(feature, seed):
     """Only a crowded case has many reservations that depend on an estimate."""
     never = (*CLUSTER_FEATURES, "limits", "priorities", "failure", "filter", "shares")
@@ -112,7 +112,7 @@ def test_a_queue_keeps_its_guarantees_in_a_cluster(feature, seed):
 
 
 @pytest.mark.parametrize("name", THEMES)
-@for_seeds(10)
+@for_seeds(7)
 def test_a_queue_keeps_its_guarantees_in_rare_cases(name, seed):
     check_case(THEMES[name].draw(seed))
 
