@@ -61,7 +61,6 @@ class JobColumns:
 
     Attributes:
         derived: Creates further arrays.
-        seconds_J: The "arrival", "duration", "time_limit" and "estimate" of each job. A missing time is infinite.
         strings_J: The "name" and the "owner" of each job.
         requests_J: Each job's total request, by resource. An unknown name raises KeyError, unless it is an extended resource.
         read: The headers of the extra columns that were read through ``extra_column_J``. Only the unread ones are reported as ignored.
@@ -72,7 +71,6 @@ class JobColumns:
         self.derived = derived = DerivedArrays(trace)
         self.read: set[str] = set()
         self.priority_J: Ints = derived.by_template(lambda template: priority_of(trace, template))
-        self.seconds_J = _LazyColumns(lambda name: derived.by_function(partial(_seconds, trace, name)))
         self.strings_J = _LazyColumns(lambda name: derived.by_function(partial(_strings, trace, name)))
         self.requests_J = _LazyColumns(partial(_requests, derived))
         self._extra_columns: dict[str, NDArray[Any]] = {}
@@ -81,6 +79,26 @@ class JobColumns:
     def owner_J(self) -> Ints:
         """The index of each job's owner, in the form that compiled code needs."""
         return np.ascontiguousarray(self.trace.owner_J, np.int64)
+
+    @cached_property
+    def arrival_J(self) -> Floats:
+        """When each job arrives, in seconds."""
+        return self.derived.by_function(partial(_seconds, self.trace, "arrival"))
+
+    @cached_property
+    def duration_J(self) -> Floats:
+        """Each job's run time in seconds; infinite if it never ends."""
+        return self.derived.by_function(partial(_seconds, self.trace, "duration"))
+
+    @cached_property
+    def time_limit_J(self) -> Floats:
+        """Each job's time limit in seconds; infinite if it has none."""
+        return self.derived.by_function(partial(_seconds, self.trace, "time_limit"))
+
+    @cached_property
+    def estimate_J(self) -> Floats:
+        """Each job's time limit, or else its duration."""
+        return self.derived.by_function(partial(_seconds, self.trace, "estimate"))
 
     @cached_property
     def total_JR(self) -> Ints:
@@ -97,13 +115,12 @@ class JobColumns:
     def job(self, job: int) -> Job:
         """Return the job with this index."""
         trace = self.trace
-        seconds_J = self.seconds_J
-        limit = seconds_J["time_limit"].item(job)
+        limit = self.time_limit_J.item(job)
         return Job(
             name=trace.job_name(job),
             owner=trace.owners[trace.owner_J.item(job)],
-            arrival=seconds_J["arrival"].item(job),
-            duration=seconds_J["duration"].item(job),
+            arrival=self.arrival_J.item(job),
+            duration=self.duration_J.item(job),
             time_limit=None if limit == np.inf else limit,
             pods=trace.size_J.item(job),
             priority=self.priority_J.item(job),

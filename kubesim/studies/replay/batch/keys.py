@@ -48,7 +48,7 @@ class SortKeys:
         elif queue.rank in (None, "fifo"):
             self.rank_J = fifo_positions(columns)
         elif queue.rank == "sjf":
-            self.rank_J = _sort_positions([-columns.priority_J, columns.seconds_J["duration"]])
+            self.rank_J = _sort_positions([-columns.priority_J, columns.duration_J])
 
     @cached_property
     def open_rank_J(self) -> Ints:

@@ -80,22 +80,22 @@ class QueuedJobs:
     @property
     def arrival(self) -> Floats:
         """When each job arrived, in seconds since the start of the trace."""
-        return self._columns.seconds_J["arrival"][self.index]
+        return self._columns.arrival_J[self.index]
 
     @property
     def duration(self) -> Floats:
         """Each job's total run time; infinite if it never ends."""
-        return self._columns.seconds_J["duration"][self.index]
+        return self._columns.duration_J[self.index]
 
     @property
     def time_limit(self) -> Floats:
         """Each job's time limit; infinite if it has none."""
-        return self._columns.seconds_J["time_limit"][self.index]
+        return self._columns.time_limit_J[self.index]
 
     @property
     def estimate(self) -> Floats:
         """The run time that backfilling assumes: each job's time limit, or its duration if it has no limit."""
-        return self._columns.seconds_J["estimate"][self.index]
+        return self._columns.estimate_J[self.index]
 
     @property
     def remaining(self) -> Floats:
