@@ -23,7 +23,8 @@ from bench.shapes import Object
 # The two lines of kube-scheduler's /metrics that have the total seconds and the number of attempts.
 ALGORITHM = re.compile(r"^scheduler_scheduling_algorithm_duration_seconds_(sum|count) (\S+)$", re.MULTILINE)
 # The percentageOfNodesToScore for each row of the table. With 0, kube-scheduler chooses it by the size of the cluster.
-PERCENTAGES = {"kube-scheduler, all nodes": 100, "kube-scheduler, its default share of the nodes": 0}
+DEFAULT_PEER = "kube-scheduler, its default share of the nodes"
+PERCENTAGES = {"kube-scheduler, all nodes": 100, DEFAULT_PEER: 0}
 OURS = "kubesim, all nodes"
 ENGINE_ROUNDS = 7
 

@@ -101,13 +101,14 @@ def scheduling_rows(scale: float) -> Iterator[Row]:
 
     nodes = shapes.nodes(round(5000 * scale), Random(SEED))
     objects = owned_applications(round(500 * scale), Random(SEED))
-    peers = {peer: partial(real_scheduler.real, nodes, objects, share) for peer, share in real_scheduler.PERCENTAGES.items()}
-    runs = alternate({"kubesim": partial(real_scheduler.simulated, nodes, objects), **peers}, ROUNDS)
+    peer = real_scheduler.DEFAULT_PEER
+    in_kubesim = partial(real_scheduler.simulated, nodes, objects)
+    in_peer = partial(real_scheduler.real, nodes, objects, real_scheduler.PERCENTAGES[peer])
+    runs = alternate({"kubesim": in_kubesim, peer: in_peer}, ROUNDS)
     ours = [run["cpu_seconds"] for run in runs["kubesim"]]
-    for peer in peers:
-        for key, clock in (("cpu_seconds", "CPU time"), ("algorithm_seconds", "wall time of its algorithm")):
-            theirs = [run[key] for run in runs[peer]]
-            yield compared("The scheduler alone: one Pod on 5,000 nodes", ours, f"{peer}: {clock}", theirs)
+    for key, clock in (("cpu_seconds", "CPU time"), ("algorithm_seconds", "wall time of its algorithm")):
+        theirs = [run[key] for run in runs[peer]]
+        yield compared("The scheduler alone: one Pod on 5,000 nodes", ours, f"{peer}: {clock}", theirs)
 
     for workload, with_plugin, loop, in_loop in plugins.measure(SHORT_ROUNDS):
         yield compared(workload, with_plugin, loop, in_loop)
