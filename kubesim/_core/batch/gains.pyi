@@ -1,4 +1,0 @@
-from kubesim._core.batch.timeline_search import TimelineSearch
-
-class GainLog:
-    def __init__(self, search: TimelineSearch | None) -> None: ...
