@@ -84,7 +84,7 @@ class _Backend(NodeFaults):
         _, first_template_M = np.unique(np.asarray(plan.infos)[plan.info_T, 0], return_index=True)
         self._sample_M = list(map(self._sample_of, first_template_M.tolist()))
         self._verdicts_M = [cast(NodeVerdicts, engine.plain_profile().verdicts(pod)) for pod in self._sample_M]
-        self._hints = engine.frameworks[self._sample_M[0].facts.scheduler_name].hints()
+        self._hints = engine.plain_profile().queueing_hints()
         self._exclusions: dict[tuple[int, frozenset[Any]], int] = {}  # numbers each mask with the rejections that it has had
         self._read_masks(row=0)
 
@@ -98,7 +98,7 @@ class _Backend(NodeFaults):
         """Update the masks, and retry the Pods that the change may help."""
         was_empty_M = [not verdicts.open_N.any() for verdicts in self._verdicts_M]
         self._engine.add_node(new)
-        self._read_masks(self._engine.table.find(name_of(new)))
+        self._read_masks(self._engine.row_of(name_of(new)))
         has_opened_M = [was_empty and verdicts.open_N.any() for was_empty, verdicts in zip(was_empty_M, self._verdicts_M)]
         for event in node_changes(old, new):
             if event != NODE_CONDITION:
