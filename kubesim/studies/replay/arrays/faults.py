@@ -12,6 +12,7 @@ from typing import Any, cast
 
 import numpy as np
 
+from kubesim._base.long_call import long_creation
 from kubesim._core.array_loop.loop import CLASS_COUNT, NodeFaults, Plan
 from kubesim._core.replay.progress import Progress
 from kubesim._core.replay.steps import Steps
@@ -40,6 +41,7 @@ from kubesim.workload.traces.trace import Trace
 class FaultPlayer(ArrayPlayer):
     """Plays a run with faults. It changes ``nodes`` and ``plan``, which therefore serve no other run."""
 
+    @long_creation
     def __init__(self, config: ClusterConfig, seed: int, trace: Trace, nodes: FixedNodes, plan: Plan, faults: Scenario) -> None:
         super().__init__(config, seed, trace, nodes, plan)
         self._tracks_progress = True
