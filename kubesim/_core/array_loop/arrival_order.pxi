@@ -2,7 +2,7 @@
 # (_core/batch/in_order.pyx), which the general loop always uses.
 #
 # The queue is then a range of the trace: the jobs that have arrived and have no attempt yet. The first of them is its *head*. A Pod is
-# created only once it fits, and the watch has no latency, so it needs neither events nor the scheduling queue. A *row* is a node's index.
+# created only once it fits, and the watch has no latency, so it needs neither events nor the scheduling queue.
 # ``ArrayLoop.keep_arrival_order`` lists the conditions.
 #
 # For example, two nodes of 8 cores are full, and the head needs 4 cores:

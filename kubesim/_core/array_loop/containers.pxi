@@ -1,5 +1,4 @@
-# The array loop's lists and heaps, which need no GIL, and the items that they hold. A ``Unit`` is a gang or a single Pod, and a *row* is
-# the index of a node.
+# The array loop's lists and heaps, which need no GIL, and the items that they hold. A ``Unit`` is a gang or a single Pod.
 #
 # A ``Fifo`` or a ``Heap`` is a field of its owner, which frees its ``block``. It starts as zeros, and holds items of one type only.
 # Cython compiles a function with an argument of a fused type once for each of those types.

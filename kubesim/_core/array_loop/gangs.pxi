@@ -7,8 +7,8 @@
 # share their refusals: once (7, 7) and (5) is refused, so is (7, 7) and (6), without a look at the nodes. A refusal holds for one *round*,
 # which ends when time passes or room becomes free. The ``Screen``, which searches the waiting gangs, counts the rounds.
 #
-# A *row* is the index of a node. A set of rows (suffix ``_B``) has one word for each *block* of 64. ``request_C`` is one Pod's requests.
-# The references are scheduler/loop/gang_cycle.py and _core/scheduler/gang_room.pyx.
+# A set of rows (suffix ``_B``) has one word for each *block* of 64. ``request_C`` is one Pod's requests. The references are
+# scheduler/loop/gang_cycle.py and _core/scheduler/gang_room.pyx.
 #
 # A gang is a ``Unit``, which has the ``size`` Pods of the trace from index ``pod`` on. A ``Shape`` has one Pod's requests and, in ``info``,
 # what its template says. Other array suffixes: N rows, P Pods, R resources, and C the resources followed by the number of Pods.

@@ -1,7 +1,7 @@
 # What each node has free, and which Pods are on it or nominated to it. The reference is _core/scheduler/availability.pyx.
 #
-# A *row* is the index of a node, and a *block* is 64 rows. The *columns* are the resources, and then the number of Pods. Suffixes give
-# the dimensions: N rows, B blocks, C columns. A Pod's *shape* is its requests, priority and allowed rows.
+# A *block* is 64 rows. The *columns* are the resources, and then the number of Pods. Suffixes give the dimensions: N rows, B blocks, C
+# columns. A Pod's *shape* is its requests, priority and allowed rows.
 #
 # A *rank* is the position of a priority, with 0 for the lowest, and a *plane* is the room on all rows for one rank (planes.pxi).
 #

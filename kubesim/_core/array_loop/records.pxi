@@ -1,8 +1,8 @@
 # What the array loop knows of a Pod, and what all runs with the same nodes, profile and templates share.
 #
-# A *unit* is what starts as a whole: a gang, or a single Pod. A *row* is the index of a node, and a *block* is 64 rows. The *columns* are
-# the trace's resources, and then the number of Pods. A *cohort* is a list of unschedulable units that wait together, and the *screen* picks
-# those of them that are worth retrying. Array suffixes give the dimensions: C columns, N rows, B blocks, M masks, T Pod templates.
+# A *unit* is what starts as a whole: a gang, or a single Pod. A *block* is 64 rows. The *columns* are the trace's resources, and then the
+# number of Pods. A *cohort* is a list of unschedulable units that wait together, and the *screen* picks those of them that are worth
+# retrying. Array suffixes give the dimensions: C columns, N rows, B blocks, M masks, T Pod templates.
 #
 # A *mask* is a set of rows that some template's selectors and tolerations allow. An *attempt* is one life of a unit, from its creation to
 # its end, and the *log* is the table of all attempts. A row's *residents* are the Pods bound to it. *Kernels* are vectorized C loops.
@@ -27,7 +27,7 @@ cdef extern from *:
 cdef struct TemplateInfo:  # what the scheduler reads in a template
     int64_t mask           # the number of the set of rows that its selectors and tolerations allow
     int64_t priority
-    int64_t priority_rank  # the position of that priority among those of the trace; 0 for the lowest
+    int64_t priority_rank  # orders the priorities of the trace, from 0 up; a run that takes jobs leaves gaps for new ones
     int64_t may_preempt    # whether it may evict Pods of a lower priority
     int64_t gpu_share      # the thousandths of one GPU that it requests
 

@@ -27,7 +27,7 @@ To use the index, call ``use_scores`` and ``add_nodes`` once, and ``note_change`
 ``accepts``, and then ``search``. Both decline if a full pass would be faster. They estimate that by counting their work, not by a clock.
 tests/property/test_score_index.py compares the index with a full pass.
 
-A *row* is the index of a node. Array suffixes: N rows, R resources, and B the words of a set of rows, one for each *block* of 64 rows.
+Array suffixes: N rows, R resources, and B the words of a set of rows, one for each *block* of 64 rows.
 """
 
 cimport cython

@@ -1,6 +1,6 @@
 # Show the array loop's nodes and Pod to a user's score function. _core/scheduler/score_inputs.pyx explains the four methods.
 #
-# A *row* is the index of a node. The *columns* of ``Nodes`` are the trace's resources, and then the number of Pods.
+# The *columns* of ``Nodes`` are the trace's resources, and then the number of Pods.
 
 cdef enum:
     NO_COLUMN = -1  # for a resource that no Pod of the trace requests

@@ -1,8 +1,8 @@
 # The Pods that exist. Each write to them is recorded in the log, and passed to the watch. The reference is _core/replay/store.pyx.
 #
-# A *unit* is a gang or a single Pod, an *attempt* is one life of it, and a *row* is the index of a node. The writes to an attempt are
-# CREATED, any number of STATUS_UPDATED, BOUND, STARTED if it gets to run, and ENDED. A ``record_`` method makes a write without the watch,
-# for a shortcut that delivers it by itself.
+# A *unit* is a gang or a single Pod, and an *attempt* is one life of it. The writes to an attempt are CREATED, any number of
+# STATUS_UPDATED, BOUND, STARTED if it gets to run, and ENDED. A ``record_`` method makes a write without the watch, for a shortcut that
+# delivers it by itself.
 #
 # The watch delivers each write a little later. So a pending unit has a linked list of the versions of its status, from ``unit.seen``, which
 # the scheduler has received, to ``unit.status``, the newest. A status's ``counts`` stand for the message "0/N nodes are available: ...".

@@ -1,6 +1,6 @@
 """Check what a user's scheduler plugin returns, so that a wrong type or range raises an error that names the plugin.
 
-A plugin's ``filter`` and ``score`` return one value for each requested row, where a row is a node's index in the scheduler's node table.
+A plugin's ``filter`` and ``score`` return one value for each requested row.
 ``filter`` returns reason codes, with 0 where the Pod fits. A ``ScalarPlugin`` instead defines ``filter_node`` and ``score_node``, which
 handle one node at a time. A *raw* score is one that has not been normalized yet.
 
