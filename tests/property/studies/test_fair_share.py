@@ -287,6 +287,10 @@ def test_shares_that_decay_to_nothing_tie_as_in_the_plain_loop(seed):
     check_against_plain_loop(seed, job_count=100, owner_count=25, rank="fairshare", half_life="1s", backfill=False)
 
 
+def test_ordinary_weights_do_not_move_the_time_at_which_a_share_decays_to_nothing():
+    check_against_plain_loop(1105896879, job_count=100, owner_count=25, rank="fairshare", half_life="1s", backfill=False)
+
+
 @pytest.mark.slow
 @for_seeds(2)
 def test_the_jobs_of_many_owners_start_as_in_the_plain_loop(seed):

@@ -22,6 +22,8 @@ from kubesim.studies.replay.batch.quotas import WILDCARD_OWNER
 from kubesim.studies.replay.batch.state import QueueState
 from kubesim.workload.traces.trace import Trace
 
+WEIGHT_EXPONENT_MAX = 32  # weights between 2**-32 and 2**32 leave float32 enough range for the shares
+
 
 def fair_shares(queue: BatchQueue, columns: JobColumns, state: QueueState, nodes: QueueNodes) -> FairShares:
     """Return the shares of a validated queue, which follow the changes of the nodes."""
@@ -53,9 +55,11 @@ def share_warnings(queue: BatchQueue, trace: Trace) -> Iterator[str]:
 
 
 def _centred(weight_O: Floats) -> Floats:
-    """Scale weights to lie around 1, so that the shares stay within the range of float32. A power of two changes no rounding."""
+    """Scale extreme weights by a power of two to lie around 1, so that the shares stay within the range of float32."""
     _, exponent_O = np.frexp(weight_O)
     middle_exponent = (exponent_O.min() + exponent_O.max()) // 2
+    if abs(middle_exponent) <= WEIGHT_EXPONENT_MAX:  # scaling would move the time at which a decayed share rounds to 0, and so change ties
+        return weight_O
     return np.asarray(np.ldexp(weight_O, 1 - middle_exponent))
 
 
