@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim import BatchQueue
 from kubesim._core.batch.summaries import REQUESTS
-from kubesim.studies.replay.batch import capacity, ordering
+from kubesim.studies.replay.batch import capacity
+from kubesim.studies.replay.batch.nodes import QueueNodes
 
 pytestmark = pytest.mark.slow
 
@@ -72,8 +73,8 @@ def draw_options(rng):
     return options
 
 
-def sizes_that_always_pass(trace, queue, nodes):
-    return np.zeros((trace.job_count, REQUESTS + nodes.request_PR.shape[1]), np.int64)
+def sizes_that_always_pass(nodes, backfills, suspends):
+    return np.zeros((len(nodes.count_J), REQUESTS + nodes.request_PR.shape[1]), np.int64)
 
 
 def one_partition(player, sample_jobs):
@@ -92,7 +93,7 @@ def test_a_queue_on_pools_gives_the_results_of_one_without_shortcuts(name, seed)
     options = draw_options(rng)
 
     found = kubesim.replay(jobs, nodes, queue=QUEUES[name]._replace(rank=rank), **options)
-    with patch.object(ordering, "_job_sizes", sizes_that_always_pass), patch.object(capacity, "_assign_partitions", one_partition):
+    with patch.object(QueueNodes, "job_sizes", sizes_that_always_pass), patch.object(capacity, "_assign_partitions", one_partition):
         expected = kubesim.replay(jobs, nodes, queue=QUEUES[name]._replace(rank=RANKS[rank]), **options)
 
     assert found.pods == expected.pods
