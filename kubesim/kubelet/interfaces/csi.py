@@ -166,6 +166,9 @@ class CsiPlugin:
             changed = [(resource, key)]
             if resource == DRIVERS and not needs_attachment(new):  # no attachment will come for the Pods that wait for one
                 changed += [each for each in self._waiters if each[0] == ATTACHMENTS]
+            if resource == CLAIMS and old is not None and (new is None or uid_of(new) != uid_of(old)):
+                # A later claim of that name has another volume, so a Pod must not go on waiting for the former one.
+                changed += [each for each in self._waiters if each[0] in (ATTACHMENTS, VOLUMES)]
             for each in changed:
                 for done in self._waiters.pop(each, ()):
                     done()
