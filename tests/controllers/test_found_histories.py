@@ -281,3 +281,35 @@ def test_a_rebooted_node_keeps_no_volume_of_a_pod_that_was_deleted_while_it_was_
     cluster.run_for("1s").inject("fail-node", node="node-1", duration="40s")  # the Pod is still starting
     cluster.run_for("2s").delete("Pod", "user", gracePeriodSeconds=0)
     assert "volumesInUse" not in cluster.run_for("2m").get("Node", "node-1")["status"]
+
+
+def test_a_pod_that_waits_for_an_attachment_starts_with_a_later_claim_of_the_same_name():
+    cluster = Cluster(nodes=1)
+    claim = manifest("v1", "PersistentVolumeClaim", {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
+    user = builders.pod("user", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "a"}}])
+    cluster.apply(claim, user)
+    cluster.run_until_converged().delete("Pod", "user")
+    cluster.run_until_converged().inject("pause", component="kube-controller-manager", duration="8s")  # so nothing is attached
+    cluster.apply(user)
+    cluster.run_for("2s").patch("PersistentVolumeClaim", "a", {"metadata": {"finalizers": None}})
+    cluster.delete("PersistentVolumeClaim", "a")
+    cluster.run_for("30s").apply(claim)
+    assert cluster.run_for("1m").get("Pod", "user")["status"]["phase"] == "Running"
+
+
+def test_a_failed_pod_of_a_suspended_job_may_stay_uncounted_until_it_is_replaced():
+    cluster = Cluster(nodes=1)
+    annotations = {"kubesim.dev/run-for": "30s", "kubesim.dev/exit-code": "1"}
+    template = {"metadata": {"annotations": annotations}, "spec": builders.pod(restartPolicy="Never")["spec"]}
+    spec = {"completions": 1, "completionMode": "Indexed", "backoffLimitPerIndex": 2, "template": template}
+    cluster.apply(manifest("batch/v1", "Job", spec))
+    refuse(cluster.run_for("5s"), "UPDATE pods")  # the finalizer stays when the replacement is created
+    cluster.run_for("50s").patch("Job", "a", {"spec": {"suspend": True}})
+    [replacement] = [pod["metadata"]["name"] for pod in cluster.list("Pod") if pod["status"]["phase"] != "Failed"]
+    cluster.patch("Pod", replacement, {"metadata": {"finalizers": None}})
+    cluster.delete("Pod", replacement)
+    allow(cluster.run_for("1s"))
+    assert cluster.run_for("10m").get("Job", "a")["status"]["uncountedTerminatedPods"].get("failed")
+    assert not broken(cluster.objects)
+    cluster.patch("Job", "a", {"spec": {"suspend": False}})
+    assert cluster.run_for("20s").get("Job", "a")["status"]["failed"] == 1

@@ -208,8 +208,17 @@ def _has_its_pods(state: State, job: Object) -> Problems:
     is_draining = job["spec"].get("completions") is None and total(job, "succeeded") and not job["spec"].get("suspend")
     if len(_occupying(state, job)) < wanted or (active > wanted and not is_draining):
         yield f"wants {wanted} Pods and has {active}"
-    if uncounted(job, "succeeded") or uncounted(job, "failed"):
+    if uncounted(job, "succeeded") or set(uncounted(job, "failed")) - _awaiting_replacement(state, job):
         yield "has Pods that are not counted"
+
+
+def _awaiting_replacement(state: State, job: Object) -> set[str]:
+    """Return the uids of the Pods that may keep their finalizer until a replacement takes over their index's count of failures."""
+    if "backoffLimitPerIndex" not in job["spec"]:
+        return set()
+    pods = list(state.children(job))
+    taken = {index_of(pod) for pod in pods if is_active(pod)} | indexes(job, "completedIndexes") | indexes(job, "failedIndexes")
+    return {meta.uid_of(pod) for pod in pods if is_tracked(pod) and index_of(pod) not in taken}
 
 
 @checks.status(rules.REPLICAS)
