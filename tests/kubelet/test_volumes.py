@@ -6,6 +6,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.apiserver.requests import get, update
+from kubesim.kubelet.interfaces.csi import CsiPlugin
 from kubesim.kubelet.interfaces.volumes import File, locate
 from kubesim.kubelet.models.contract import Image
 from tests.kubelet.world import World, container, pod
@@ -206,3 +207,49 @@ def test_a_pod_waits_for_its_trust_bundle(source, phase):
     spec = {"signerName": "example.com/ca", "trustBundle": "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"}
     cluster.apply({"apiVersion": "certificates.k8s.io/v1", "kind": "ClusterTrustBundle", "metadata": metadata, "spec": spec})
     assert cluster.run_for("3m").get("Pod", "web")["status"]["phase"] == phase
+
+
+@pytest.fixture
+def mount_calls(monkeypatch):
+    """The names of the volumes in all calls of the CSI plugin."""
+    calls = []
+    set_up = CsiPlugin.set_up
+
+    def counted(self, pod, volume, *arguments):
+        calls.append(volume["name"])
+        return set_up(self, pod, volume, *arguments)
+
+    monkeypatch.setattr(CsiPlugin, "set_up", counted)
+    return calls
+
+
+def claim(name):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+
+
+def pod_with_claims(names):
+    return pod(volumes=[{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in names])
+
+
+def test_the_attempts_to_mount_do_not_multiply_with_the_volumes(mount_calls):
+    names = list("abcdef")
+    cluster = Cluster(nodes=1)
+    cluster.apply(*map(claim, names), pod_with_claims(names))
+    assert cluster.run_for("1m").get("Pod", "web")["status"]["phase"] == "Running"
+    assert mount_calls.count("a") <= 3 * len(names)  # each volume is bound, attached and mounted
+
+
+def test_the_deletion_of_another_claim_causes_no_attempt_to_mount(mount_calls):
+    cluster = Cluster(nodes=1)
+    cluster.apply(claim("a"), claim("other"), pod_with_claims(["a"]))
+    cluster.run_until_converged().delete("Pod", "web")
+    cluster.run_until_converged().inject("pause", component="kube-controller-manager", duration="8s")  # so nothing is attached
+    cluster.apply(pod_with_claims(["a"]))
+    cluster.run_for("2s")
+    mount_calls.clear()
+    cluster.patch("PersistentVolumeClaim", "other", {"metadata": {"finalizers": None}})
+    cluster.delete("PersistentVolumeClaim", "other")
+    assert cluster.run_for("1s").get("Pod", "web")["status"]["phase"] == "Pending"
+    assert mount_calls == []
+    assert cluster.run_for("1m").get("Pod", "web")["status"]["phase"] == "Running"

@@ -24,6 +24,10 @@ TERMINAL_PHASES = ("Succeeded", "Failed")
 UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azureFile")  # in-tree types that need no attachment
 
 
+def _has_claim(volume: Object) -> bool:
+    return "persistentVolumeClaim" in volume or "ephemeral" in volume
+
+
 class CsiPlugin:
     """The ``VolumePlugin`` that all kubelets of a cluster share. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``.
 
@@ -38,6 +42,7 @@ class CsiPlugin:
         self._expander = VolumeExpander(kernel, factory, agents)
         self._in_use = VolumesInUse(agents)  # which Pods use each volume, for the Nodes' ``status.volumesInUse``
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, object key) -> what to call on a change
+        self._claim_waits: dict[str, dict[tuple[str, str], None]] = {}  # a claim's key -> the keys of _waiters for its volume
         self._staged: dict[str, int] = {}  # the name of a volume's attachment to a node -> when staging is complete
         self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when publishing is complete
         self._started = False
@@ -81,7 +86,7 @@ class CsiPlugin:
         """Return the CSI volume behind a Pod's volume, None if it needs no driver, or a message that says what is missing."""
         name = volume["name"]
         spec: Object = volume
-        if "persistentVolumeClaim" in volume or "ephemeral" in volume:
+        if _has_claim(volume):
             key = claim_key(pod, volume)
             claim_name = key.partition("/")[2]
             claim = self._factory.informer(CLAIMS).objects.get(key)
@@ -90,6 +95,7 @@ class CsiPlugin:
             volume_name = claim["spec"]["volumeName"]
             persistent_volume = self._factory.informer(VOLUMES).objects.get(volume_name)
             if persistent_volume is None:
+                self._note_claim_wait(key, VOLUMES, volume_name)
                 return self._retry_on_change(VOLUMES, volume_name, done, f'its volume "{name}": the volume {volume_name} does not exist')
             spec = persistent_volume["spec"]
         return csi_volume(spec)
@@ -103,6 +109,8 @@ class CsiPlugin:
         attachment_key = attachment_name(resolved, node_name)
         attachment = self._factory.informer(ATTACHMENTS).objects.get(attachment_key)
         if attachment is None or not (attachment.get("status") or {}).get("attached"):
+            if _has_claim(volume):
+                self._note_claim_wait(claim_key(pod, volume), ATTACHMENTS, attachment_key)
             return self._retry_on_change(ATTACHMENTS, attachment_key, done, f'its volume "{name}" to be attached to {node_name}')
         return resolved
 
@@ -145,6 +153,10 @@ class CsiPlugin:
         self._waiters.setdefault((resource, key), []).append(done)
         return message
 
+    def _note_claim_wait(self, claim: str, resource: str, key: str) -> None:
+        """Record that Pods wait for an object on behalf of a claim, so that they try again if the claim is deleted."""
+        self._claim_waits.setdefault(claim, {})[resource, key] = None
+
     def _start_informers(self) -> None:
         """Start the watches of claims, volumes, attachments and drivers, which a cluster without volumes never needs."""
         if self._started:
@@ -168,7 +180,7 @@ class CsiPlugin:
                 changed += [each for each in self._waiters if each[0] == ATTACHMENTS]
             if resource == CLAIMS and old is not None and (new is None or uid_of(new) != uid_of(old)):
                 # A later claim of that name has another volume, so a Pod must not go on waiting for the former one.
-                changed += [each for each in self._waiters if each[0] in (ATTACHMENTS, VOLUMES)]
+                changed += self._claim_waits.pop(key, ())
             for each in changed:
                 for done in self._waiters.pop(each, ()):
                     done()

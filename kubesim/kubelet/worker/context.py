@@ -86,6 +86,7 @@ class PodContext:
         "is_static",
         "is_status_in_flight",
         "is_status_queued",
+        "mount_attempts",
         "mount_wait_messages",
         "name",
         "namespace",
@@ -117,6 +118,7 @@ class PodContext:
         self.status_error = ""  # why the last status update has failed
         self.is_delete_pending = False  # whether to delete the API object once the final status is written
         self.allocated: ParsedPodSpec | None = None
+        self.mount_attempts = 0
         self.mount_wait_messages: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None

@@ -7,6 +7,7 @@ each thing that is still missing. ``worker.state.parsed`` is the parsed Pod spec
 Upstream: pkg/kubelet/volumemanager.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -49,12 +50,14 @@ def _try_mount(worker: PodContext, since_ns: int) -> None:
     """Make one attempt to mount all volumes. ``since_ns`` is the time of the first attempt."""
     if worker.state.mounted or worker.state.terminating or not worker.node.alive:
         return
+    worker.mount_attempts += 1
+    retry = partial(_retry_mount, worker, since_ns, worker.mount_attempts)
     parsed = worker.state.parsed
     missing = missing_objects(worker, parsed.volume_refs)
     for each in missing:
-        worker.node.kubelets.await_object(each, lambda: _schedule_mount_retry(worker, since_ns))
+        worker.node.kubelets.await_object(each, partial(_schedule_mount_retry, worker, since_ns, retry))
     previous_messages = worker.mount_wait_messages
-    worker.mount_wait_messages = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, since_ns))
+    worker.mount_wait_messages = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, retry))
     if not worker.mount_wait_messages:
         worker.handle((VOLUMES,))
         return
@@ -64,7 +67,16 @@ def _try_mount(worker: PodContext, since_ns: int) -> None:
             worker.record("Warning", "FailedMount", message)
 
 
-def _set_up_plugin_volumes(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> list[str]:
+def _retry_mount(worker: PodContext, since_ns: int, attempt: int) -> None:
+    """Try again, unless a later attempt has been made.
+
+    Each attempt waits anew for everything that is missing. If earlier attempts were retried too, their number would multiply.
+    """
+    if attempt == worker.mount_attempts:
+        _try_mount(worker, since_ns)
+
+
+def _set_up_plugin_volumes(worker: PodContext, volumes: tuple[Object, ...], retry: Callable[[], None]) -> list[str]:
     """Call each volume's plugin, and return a message for each volume that is not mounted. A volume without a plugin is never mounted."""
     messages = []
     for volume in volumes:
@@ -72,19 +84,19 @@ def _set_up_plugin_volumes(worker: PodContext, volumes: tuple[Object, ...], sinc
         plugin = next((plugins[source] for source in volume if source in plugins), None)
         if plugin is None:
             messages.append(no_plugin_message(volume, worker.namespace))
-        elif message := plugin.set_up(worker.pod, volume, worker.node.name, lambda: _try_mount(worker, since_ns)):
+        elif message := plugin.set_up(worker.pod, volume, worker.node.name, retry):
             messages.append(message)
     return messages
 
 
-def _schedule_mount_retry(worker: PodContext, since_ns: int) -> None:
+def _schedule_mount_retry(worker: PodContext, since_ns: int, retry: Callable[[], None]) -> None:
     """Retry after a missing object has appeared, at the time when upstream would: its delay doubles from 0.5 s to 122 s."""
     kernel = worker.node.kernel
     try_ns, wait_ns = since_ns, MOUNT_RETRY_FIRST_NS
     while try_ns < kernel.now_ns:
         try_ns += wait_ns
         wait_ns = min(2 * wait_ns, MOUNT_RETRY_NS_MAX)
-    kernel.at(try_ns, _try_mount, worker, since_ns)
+    kernel.at(try_ns, retry)
 
 
 def _mount_timed_out(worker: PodContext, names: list[str]) -> None:
