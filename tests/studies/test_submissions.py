@@ -146,6 +146,16 @@ def test_names_follow_the_rules_of_a_table_and_stay_distinct():
         run.submit(duration=1, cpu=1, name="train-a")
 
 
+def test_a_default_name_with_a_suffix_is_taken_too():
+    run = start()
+    run.submit(duration=1, cpu=1, name="pod-2")
+    run.submit(duration=1, cpu=1)
+    with pytest.raises(ValueError, match="name is 'pod-2-1', which another job has"):
+        run.submit(duration=1, cpu=1, name="pod-2-1")
+    run.submit(duration=1, cpu=1, name="pod-1-1")
+    assert run.trace.job_names() == ["pod-2", "pod-2-1", "pod-1-1"]
+
+
 @pytest.fixture
 def layouts(monkeypatch):
     """Gets the layout of each loop that is started."""

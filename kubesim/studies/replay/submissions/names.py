@@ -1,5 +1,6 @@
-"""``JobNames``: the names of the jobs of a run that takes jobs. By default, the job with the number 0 is "pod-1"."""
+"""``JobNames``: the job names of a run that takes jobs through ``submit``. By default, job 0 is named "pod-1"."""
 
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -7,20 +8,21 @@ import numpy as np
 
 from kubesim.scheduler.state import Ints
 
+_DEFAULT_NAME = re.compile(r"pod-([1-9][0-9]*)(?:-1)*")  # the names that ``name_of`` generates
+
 
 class JobNames:
     """Holds the names that the caller has chosen. ``given_names`` are those of the jobs that the run begins with."""
 
     def __init__(self, given_names: Sequence[str]) -> None:
-        self._chosen = dict(enumerate(given_names))  # by number
+        self._chosen = dict(enumerate(given_names))  # job number -> name
         self._taken = set(given_names)
 
     def is_taken(self, name: str, job_count: int) -> bool:
         """Return whether one of the first ``job_count`` jobs has this name, by choice or by default."""
-        prefix, _, digits = name.partition("-")
-        if prefix == "pod" and digits.isdecimal() and digits[0] != "0":
-            number = int(digits) - 1
-            if number < job_count and number not in self._chosen:
+        if match := _DEFAULT_NAME.fullmatch(name):
+            number = int(match[1]) - 1
+            if number < job_count and self.name_of(number) == name:
                 return True
         return name in self._taken
 
@@ -30,7 +32,7 @@ class JobNames:
         self._taken.add(name)
 
     def name_of(self, number: int) -> str:
-        """Return a job's name. If an earlier job has chosen its default name, that gets a suffix."""
+        """Return a job's name. A default name gets a suffix if the caller has given it to an earlier job."""
         if number in self._chosen:
             return self._chosen[number]
         name = f"pod-{number + 1}"
