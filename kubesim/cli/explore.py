@@ -163,6 +163,7 @@ def _announce(violation: Any) -> None:
 
 def describe_error(error: BaseException | None) -> str:
     """Return the message of a scenario's error with its notes, which say where in the file it occurred."""
-    # The advice for a missing namespace is worded for ``kubesim run``. In a scenario, the Namespace belongs in ``setup``.
-    message = str(error).replace("to the input (`kubesim run` has --create-namespaces)", "to setup")
+    from kubesim.api.problems import NAMESPACE_ADVICE
+
+    message = str(error).replace(NAMESPACE_ADVICE, "add the Namespace to setup")
     return "\n".join([message, *getattr(error, "__notes__", ())])

@@ -70,7 +70,7 @@ def test_earlier_objects_are_foundations_of_later_ones(cluster: Cluster) -> None
     assert [obj["metadata"].get("namespace") for obj in stored] == [None, "shop", "shop"]
     with pytest.raises(ManifestError, match="must be greater than or equal to 0"):
         cluster.apply([namespace("other"), deployment("web", -1, namespace="other")])
-    with pytest.raises(ManifestError, match='namespaces "nowhere" not found'):
+    with pytest.raises(ManifestError, match='namespaces "nowhere" not found; add the Namespace to the input$'):
         cluster.apply(deployment("web", namespace="nowhere"))
 
 
