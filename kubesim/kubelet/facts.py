@@ -30,6 +30,11 @@ RESTART_ALL = "RestartAllContainers"  # an action of a restart rule
 CACHE_SIZE_MAX = 8192
 # The volume types that the kubelet mounts without a plugin.
 BUILT_IN_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "projected", "downwardAPI", "image"))
+# The fields of a spec that ``ParsedPodSpec.matches`` compares by value.
+_COMPARED_FIELDS = (
+    "restartPolicy", "terminationGracePeriodSeconds", "activeDeadlineSeconds", "hostNetwork", "readinessGates", "securityContext",
+    "resourceClaims", "overhead", "resources",
+)  # fmt: skip
 _name_of = attrgetter("name")
 
 
@@ -425,17 +430,9 @@ class ParsedPodSpec:
         # The Pods of one template share these lists, so a test of identity spares comparing their contents.
         if spec.get("initContainers") is not cached_spec.get("initContainers") or spec.get("volumes") is not cached_spec.get("volumes"):
             return False
-        return (
-            spec.get("restartPolicy") == cached_spec.get("restartPolicy")
-            and spec.get("terminationGracePeriodSeconds") == cached_spec.get("terminationGracePeriodSeconds")
-            and spec.get("activeDeadlineSeconds") == cached_spec.get("activeDeadlineSeconds")
-            and spec.get("hostNetwork") == cached_spec.get("hostNetwork")
-            and spec.get("readinessGates") == cached_spec.get("readinessGates")
-            and spec.get("securityContext") == cached_spec.get("securityContext")
-            and spec.get("resourceClaims") == cached_spec.get("resourceClaims")
-            and spec.get("overhead") == cached_spec.get("overhead")
-            and spec.get("resources") == cached_spec.get("resources")
-        )
+        values = list(map(spec.get, _COMPARED_FIELDS))
+        cached_values = list(map(cached_spec.get, _COMPARED_FIELDS))
+        return values == cached_values
 
 
 def _parse_containers(init: Any, regular: Any, ephemeral: Any, restart_policy: str) -> tuple[ParsedContainerSpec, ...]:

@@ -193,6 +193,10 @@ def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) ->
     set_size = sum(each.replicas for each in templates) if counts_sets else 0
     surplus_copies = filler.copies[len(copies) :]
     copy_count_by_node = Counter(sorted(node_of(copy.pod) for copy in copies))  # sorted, so that ties are in the order of the names
+    copy_count_by_workload = Counter(copy.workload for copy in copies)
+    next_set = Counter(copy.workload for copy in surplus_copies[:set_size])
+    preempted_keys = list(map(key_of, filler.preempted()))
+    fits_without_preemption = sum(not unit[-1].follows_preemption for unit in units)
     return Capacity(
         fits=len(units),
         unit="set" if counts_sets else "Pod",
@@ -201,10 +205,10 @@ def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) ->
         causes=filler.causes,
         stopped_at=filler.stopped_at,
         nodes=dict(copy_count_by_node.most_common()),
-        workloads=dict(Counter(copy.workload for copy in copies)),
-        next_set=dict(Counter(copy.workload for copy in surplus_copies[:set_size])),
-        preempted=list(map(key_of, filler.preempted())),
-        fits_without_preemption=sum(not unit[-1].follows_preemption for unit in units),
+        workloads=dict(copy_count_by_workload),
+        next_set=dict(next_set),
+        preempted=preempted_keys,
+        fits_without_preemption=fits_without_preemption,
     )
 
 

@@ -1,22 +1,23 @@
-# Let faults act on a run. They, and the controllers that taint a failed node and evict its Pods, are the general loop's own Python code.
+# Node faults in the array loop. The faults, and the controllers that taint a failed node and evict its Pods, are the same Python code as
+# in the general loop. That code schedules its events in ``kernel``, the simulation's event queue.
 #
-# That code has its events in ``kernel``, the simulation's event queue, and ``studies/replay/arrays/faults.py`` completes the class
-# below. A run with faults has no gangs and no batch queue, so each *unit* is one Pod. It tracks its progress, and so holds the GIL.
+# ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``new_attempt``. A run with faults has no
+# gangs and no batch queue, so each *unit* is one Pod. Such a run always tracks the Pods' progress, and so holds the GIL.
 #
-# A *row* is the index of a node, and the log has another number for it. An *attempt* is one life of a Pod.
-# A *mask* is a set of rows that some Pods may use, and an *exclusion* is a number that stands for why the other rows are not in it.
+# A node has a *row*, its index in the scheduler's arrays, and a *number*, its index in the log. An *attempt* is a Pod from its creation to
+# its end. A *mask* is a set of rows that some Pods may use, and an *exclusion* numbers the reasons why the other rows are not in it.
 # The references are _core/replay/kubelets.pyx and store.pyx, and ``BacklogScreen.wakes`` in scheduler/backlog/screen.py.
 
 
 cdef class NodeFaults:
-    """Stands in for ``DirectPodStore``, ``AttemptLog``, ``PodWatch`` and ``DirectKubelets``, which document the methods of equal names."""
+    """Stands in for ``DirectPodStore``, ``AttemptLog``, ``PodWatch`` and ``DirectKubelets``, which document these methods."""
 
     cdef Store store
     cdef Kubelets kubelets
     cdef Scheduler scheduler
     cdef set powered_off             # the numbers of the nodes without power
     cdef readonly set tainted_nodes  # as in ``DirectKubelets``
-    cdef bint is_calm                # whether both sets are empty
+    cdef bint are_nodes_healthy      # whether both sets are empty
 
     def __init__(self, ArrayLoop loop not None):
         self.store = loop.store
@@ -24,38 +25,41 @@ cdef class NodeFaults:
         self.scheduler = loop.scheduler
         self.powered_off = set()
         self.tainted_nodes = set()
-        self.is_calm = True
-        self.scheduler.nodes.exclusion_M = <int32_t *> loop.memory.zeroed(loop.plan.allowed_MB.shape[0] * sizeof(int32_t))
+        self.are_nodes_healthy = True
+        cdef Py_ssize_t mask_count = loop.plan.allowed_MB.shape[0]
+        self.scheduler.nodes.exclusion_M = <int32_t *> loop.memory.zeroed(mask_count * sizeof(int32_t))
         if self.scheduler.nodes.residents is None:
             self.scheduler.nodes.residents = Residents(self.scheduler.nodes.size, loop.memory)
         loop.watch.sends_at_once = False
         loop.kubelets.faults = self
         loop.feed.setbacks = {}
 
-    cdef Unit *first_on(self, Py_ssize_t node_number) noexcept:
+    cdef Unit *first_resident(self, Py_ssize_t node_number) noexcept:
         return self.scheduler.nodes.residents.below(self.store.plan.row_by_number[node_number], NO_RANK).first
 
     cdef Unit *find(self, Py_ssize_t number) except NULL:
-        """Return a bound attempt. Raise KeyError once the scheduler has seen it end."""
-        cdef Unit *unit = self.first_on(self.store.log.entries(number, NODE)[0])
+        """Return the unit of the bound attempt with this number. Raise KeyError once the scheduler has seen it end."""
+        cdef Py_ssize_t node_number = self.store.log.entries(number, NODE)[0]
+        cdef Unit *unit = self.first_resident(node_number)
         while unit != NULL and unit.number != number:
             unit = unit.next
         if unit == NULL:
             raise KeyError(number)
         return unit
 
-    cdef object describe(self, const Unit *unit):
-        return self.new_attempt(unit.number, unit.pod, self.store.plan.names_N[unit.row], unit.seen == NULL)
+    cdef object attempt_of(self, const Unit *unit):
+        cdef bint is_seen_bound = unit.seen == NULL
+        return self.new_attempt(unit.number, unit.pod, self.store.plan.names_N[unit.row], is_seen_bound)
 
     def attempt(self, key):
-        return self.describe(self.find(int(key)))
+        return self.attempt_of(self.find(int(key)))
 
     def on_node(self, name):
-        cdef const Unit *unit = self.first_on(self.node_numbers[name])
+        cdef const Unit *unit = self.first_resident(self.node_numbers[name])
         by_binding = {}
         while unit != NULL:
             if not has_ended(unit):
-                by_binding[unit.binding] = self.describe(unit)
+                by_binding[unit.binding] = self.attempt_of(unit)
             unit = unit.next
         return [by_binding[binding] for binding in sorted(by_binding)]
 
@@ -76,37 +80,41 @@ cdef class NodeFaults:
 
     def power_off(self, name):
         self.powered_off.add(self.node_numbers[name])
-        self.is_calm = False
+        self.are_nodes_healthy = False
         for attempt in self.on_node(name):
             self.kubelets.kill(self.find(attempt.number))
             self.kubelets.tracker.progress.lose_power(attempt.pod)
 
     def power_on(self, name):
         cdef Unit *unit
+        cdef bint has_duration
         self.powered_off.remove(self.node_numbers[name])
         for attempt in self.on_node(name):
             unit = self.find(attempt.number)
-            if unit.state_to_report == RUNNING and value_at(self.store.view.duration_ns_J, unit.job) >= 0:
+            has_duration = value_at(self.store.view.duration_ns_J, unit.job) >= 0
+            if unit.state_to_report == RUNNING and has_duration:
                 self.kubelets.report(unit, FAILED)
-            elif unit.state_to_report in (UNSCHEDULED, RUNNING) and attempt.is_seen_bound:  # a Pod without an end starts again
+            elif unit.state_to_report in (UNSCHEDULED, RUNNING) and attempt.is_seen_bound:  # not yet started, or runs for ever
                 self.kubelets.start(unit)
 
     cdef bint on_delivery(self, const Unit *unit) except -1 with gil:
-        """Hear that the watch has delivered a binding or an end. Return whether the Pod's node has power."""
+        """Handle a binding or an end that the watch has delivered. Return whether the Pod's node has power."""
         node = self.store.plan.number_N[unit.row]
         if node in self.tainted_nodes:
-            self.on_pod(self.describe(unit))
+            self.on_pod(self.attempt_of(unit))
         return node not in self.powered_off
 
     def on_masks_changed(self, Py_ssize_t row, exclusion_M):
-        """Hear that a row has changed, and that the plan has new masks."""
+        """Handle a change to the node in ``row``, for which the plan already has new masks."""
         self.scheduler.nodes.mark_changed(row)
         for mask, exclusion in enumerate(exclusion_M):
             self.scheduler.nodes.exclusion_M[mask] = exclusion
-        memset(self.store.log.cause_numbers, 0, (len(exclusion_M) << REASONS_MAX) * sizeof(int32_t))  # the cached wait reasons
+        # The log caches a wait reason for each mask and set of reasons. Those may now be out of date.
+        cdef Py_ssize_t cached_count = len(exclusion_M) << REASONS_MAX
+        memset(self.store.log.cause_numbers, 0, cached_count * sizeof(int32_t))
 
     def retry_cohorts(self, is_retried_M, Py_ssize_t member_count_max):
-        """Let the screen pass the units of some masks, or all units if the cohorts have at most so many."""
+        """Force a retry of the units in cohorts (cohorts.pxi) whose mask is flagged; of all, if there are at most ``member_count_max``."""
         cdef Queue queue = self.scheduler.queue
         cdef Py_ssize_t index
         if queue.member_count <= member_count_max:
@@ -121,12 +129,14 @@ cdef class NodeFaults:
             force_retries(queue.screen, first_entry(&queue.backoff)[index].unit, is_retried_M)
 
     def requeue(self, may_help, bint wakes_cohorts):
-        """Handle a cluster event. ``may_help(exclusion, reasons)`` says whether it concerns a unit that was rejected for these."""
+        """Handle a cluster event. ``may_help(exclusion, reasons)`` is the queueing hint for a unit that is in no cohort."""
         cdef Queue queue = self.scheduler.queue
         cdef WaitingEntry entry
+        cdef bint is_requeued
         for _ in range(queue.waiting.count):
             take(&queue.waiting, &entry)
-            if wakes_cohorts if entry.unit.is_in_cohort else may_help(entry.unit.exclusion, entry.unit.reasons):
+            is_requeued = wakes_cohorts if entry.unit.is_in_cohort else may_help(entry.unit.exclusion, entry.unit.reasons)
+            if is_requeued:
                 queue.requeue(&entry, self.store.instant.now_ns)
                 self.scheduler.wake()
             else:
@@ -134,6 +144,7 @@ cdef class NodeFaults:
 
 
 cdef int force_retries(Screen screen, Unit *unit, list is_retried_M) except -1:
+    """Walk the cohort's tree from ``unit`` down, and force a retry of each unit whose mask is flagged."""
     if unit != NULL and unit.is_in_cohort:
         if is_retried_M[unit.shape.info.mask]:
             screen.force_retry(unit)
@@ -142,18 +153,18 @@ cdef int force_retries(Screen screen, Unit *unit, list is_retried_M) except -1:
 
 
 cdef inline bint is_fault_event_next(ArrayLoop loop, Instant instant) noexcept nogil:
-    """Return whether the kernel has an event of the normal priority that was scheduled before the loop's own next one."""
+    """Return whether the kernel has a due event of normal priority that was scheduled before the array loop's next event."""
     if loop.kubelets.faults is None or next_decision_ns(loop) > instant.now_ns or loop.kernel.heap[0].priority > 0:
         return False
     return not instant.events.count or loop.kernel.heap[0].tie_breaker <= (<Event *> instant.events.first).sequence
 
 
 cdef int run_fault_event(ArrayLoop loop, NodeFaults faults) except -1 with gil:
-    """Run the kernel's first event, or else remove it because it was cancelled."""
-    cdef size_t count = loop.kernel.heap_count
+    """Run the kernel's first event. If that was cancelled, only remove it, since the one after it may not be due."""
+    cdef size_t count_before = loop.kernel.heap_count
     loop.instant.count_steps(QUEUE_STEPS_MIN)
-    loop.kernel.next_time()  # removes such events
-    if loop.kernel.heap_count == count:
+    loop.kernel.next_time()  # called because it drops cancelled events from the front
+    if loop.kernel.heap_count == count_before:
         loop.kernel.dispatch(loop.kernel.now_ns, event_max=1, until_idle=False)
     loop.instant.is_stopped = loop.kernel.stopped()
-    faults.is_calm = not faults.powered_off and not faults.tainted_nodes
+    faults.are_nodes_healthy = not faults.powered_off and not faults.tainted_nodes

@@ -46,7 +46,7 @@ cdef class Kubelets:
 
     cdef inline bint on_delivery(self, const Unit *unit) except -1 nogil:
         """Hear that the watch has delivered a binding or an end. Return whether the unit's kubelet runs."""
-        return self.faults is None or self.faults.is_calm or self.faults.on_delivery(unit)
+        return self.faults is None or self.faults.are_nodes_healthy or self.faults.on_delivery(unit)
 
     cdef inline int start(self, Unit *unit) except -1 nogil:
         self.report(unit, RUNNING)

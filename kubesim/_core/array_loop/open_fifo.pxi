@@ -1,7 +1,7 @@
 # The shortcut for queue="fifo" (arrival_order.pxi) in a run that takes jobs (open_run.pxi). The *head* is the first waiting job.
 #
-# An ordinary replay waits for room for its head inside one call. Here the caller gets control after each exit, so the run keeps in
-# ``is_head_blocked`` and ``head_row`` what it knows of the head. Array suffixes: K kinds, F fields, M masks, C columns, N rows.
+# An ordinary replay stays in ``wait_for_room`` until the head fits. Here control returns to the caller after each exit, so that state is
+# kept in ``is_head_blocked`` and ``head_row``. Array suffixes: K kinds of job, F fields, T templates, M masks, B blocks, C columns, N rows.
 
 
 cdef bint suits_shortcut(OpenLoop run, const int64_t *job) noexcept:
@@ -13,6 +13,7 @@ cdef bint suits_shortcut(OpenLoop run, const int64_t *job) noexcept:
     cdef bint fits
     if job[<int> JOB_DURATION_NS] < 0:
         return False
+    # Start at the row on which the last job fitted, which usually ends the search there.
     for _ in range(plan.row_count):
         fits = has_row(&plan.allowed_MB[info.mask, 0], run.roomy_row)
         fits &= plan.allocatable_CN[resource_count, run.roomy_row] >= 1  # the last column counts Pods
@@ -32,7 +33,7 @@ cdef int end_pods_at_once(OpenLoop run) except -1:
     set_clock(loop, loop.instant, run.now_ns)
     while loop.kubelets.exit_ns == run.now_ns:
         row = end_at_once(loop)
-        run.head_row = NO_ROW  # after a further exit, the scheduler may have a choice
+        run.head_row = NO_ROW  # if an earlier exit made room for the head, it may now fit on two rows
         if run.is_head_blocked:
             loop.view.read_shape(&shape, loop.store.log.count)
             run.is_head_blocked = not loop.scheduler.nodes.fits(row, &shape)
@@ -41,7 +42,7 @@ cdef int end_pods_at_once(OpenLoop run) except -1:
 
 
 cdef inline int start_pods_at_once(OpenLoop run) except -1:
-    """Close an instant: count its arrivals, and start waiting jobs until the head is blocked."""
+    """Finish the current instant: take its arrivals, and start waiting jobs until the head is blocked."""
     cdef ArrayLoop loop = run.loop
     set_clock(loop, loop.instant, run.now_ns)
     while loop.feed.arrival_ns == run.now_ns:
@@ -49,7 +50,8 @@ cdef inline int start_pods_at_once(OpenLoop run) except -1:
     if run.head_row != NO_ROW:
         start_at_once(loop, loop.instant, loop.store.log.count, run.head_row)
         run.head_row = NO_ROW
-    # The log has one attempt for each job that has started. A Pod that takes no time exits in this instant.
-    if not run.is_head_blocked and (loop.store.log.count < loop.arrived_count or loop.kubelets.exit_ns == run.now_ns):
+    cdef bint has_waiting_jobs = loop.store.log.count < loop.arrived_count  # the log has one attempt for each job that has started
+    cdef bint is_exit_due = loop.kubelets.exit_ns == run.now_ns  # a Pod that takes no time exits in the instant of its start
+    if not run.is_head_blocked and (has_waiting_jobs or is_exit_due):
         run.run_loop(holds_decision=False)
         run.is_head_blocked = loop.store.log.count < loop.arrived_count

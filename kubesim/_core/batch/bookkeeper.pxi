@@ -8,20 +8,20 @@ cdef enum:  # the kinds of entry in ``Bookkeeper.ends``
 cdef class Bookkeeper:
     """Changes ``Jobs`` and ``NodeResources``, and reports each change to the strategy and to the fair shares.
 
-    A bound Pod is recorded at once. An end is only noted, and ``process_ends`` frees its resources in a later step.
+    A binding is recorded immediately. The end of a Pod is only queued, and ``process_ends`` frees its resources in a later step.
     """
 
     cdef DecisionLoop loop        # only its clock is used
     cdef Strategy strategy
     cdef Jobs jobs
     cdef NodeResources resources
-    cdef FairShares shares        # None unless the queue's order goes by fair shares
-    cdef object nodes             # maps node names to rows, and Pods to their GPUs
+    cdef FairShares shares        # None unless the queue is ordered by fair shares
+    cdef object nodes             # maps node names to rows (node indexes), and Pods to their GPUs
     cdef NodeModel model          # adapts ``resources`` to the jobs that have arrived; None if there is nothing to adapt
     cdef Fifo ends                # what ``process_ends`` has yet to handle: each entry is a kind, followed by a Pod or a unit
     cdef bint has_one_row         # ``resources`` has a single, fixed row, so a Pod's node need not be looked up
     cdef bint expects_new_nodes   # a Pod may be bound to a node that ``resources`` does not have yet
-    cdef dict row_by_name         # a cache, until the nodes change
+    cdef dict row_by_name         # caches ``row_of``; cleared when the nodes change
 
     def __init__(self, DecisionLoop loop not None, Strategy strategy not None, FairShares shares, nodes):
         self.loop = loop
@@ -46,7 +46,8 @@ cdef class Bookkeeper:
         cdef bint has_changed = self.model.admit(job)
         if has_changed and self.resources.is_pooled:
             self.strategy.nodes_pooled()
-        if self.shares is not None and len(self.model.masks) > mask_count:  # more nodes may count in the totals
+        # A new mask (a set of allowed nodes) may add nodes to the totals from which the shares are computed.
+        if self.shares is not None and len(self.model.masks) > mask_count:
             self.shares.have_nodes_changed = True
         return has_changed
 
@@ -66,11 +67,13 @@ cdef class Bookkeeper:
 
     cdef inline int add_pod(self, Py_ssize_t pod, Py_ssize_t row) except -1:
         """Record that the scheduler has bound a Pod."""
-        if self.has_one_row:  # it may stand for all nodes
+        if self.has_one_row:  # that row may stand for all nodes
             row = 0
         cdef bint tracks_single_gpus = self.resources.width > self.resources.resource_count  # each GPU then has an extra column
         gpus = self.nodes.devices_of(pod, row) if tracks_single_gpus else ()
-        self.resources.add_pod(pod, row if self.model is None else self.model.row_for(pod, row), gpus)
+        if self.model is not None:
+            row = self.model.row_for(pod, row)
+        self.resources.add_pod(pod, row, gpus)
         self.strategy.pod_added(pod, self.loop.now_ns())
         self.jobs.count_bound(pod, 1)
         if self.shares is not None:
@@ -106,6 +109,6 @@ cdef class Bookkeeper:
             self.jobs.count_bound(pod, -1)
             if self.shares is not None:
                 self.shares.on_pod_freed(pod)
-        if not self.jobs.bound_P[unit]:
-            self.set_state(unit, ABSENT)  # the unit has ended
+        if not self.jobs.bound_P[unit]:  # none of its Pods is left, so the unit has ended
+            self.set_state(unit, ABSENT)
         return 0

@@ -6,8 +6,8 @@
 
 cdef enum:
     # The priority of a decision's steps in the event loop. They run after the other events of the same time, including deadlines.
-    # Priorities from 1000 up mark background events, which do not keep a simulation from counting as idle. They still run as usual.
     LAST = 2000
+    # Events of this priority and above, which includes LAST, run as usual, but idle detection ignores them.
     BACKGROUND_PRIORITY = 1000
     NORMAL_PRIORITY = 0
 
@@ -19,24 +19,24 @@ cdef enum DecisionState:
 cdef enum StepState:
     UNSCHEDULED
     DUE      # the step runs at the end of this instant
-    DELAYED  # the step waits until the scheduler has had its time, and no request makes it run sooner
+    DELAYED  # the step waits for the scheduler to act, and no request makes it run sooner
 
 
 @cython.final
 cdef class DecisionLoop:
-    """Calls ``queue.step`` whenever a decision is to begin or to go on.
+    """Calls ``queue.step`` to begin or to continue a decision.
 
     Args:
         queue: The ``Dispatcher``.
         player: Supplies the event loop, and the time at which the trace begins.
         interval_ns: The time between decisions; 0 for a decision at each arrival and completion.
         is_polled: Whether the player calls ``step``, in place of the event loop.
-        on_alarm: Called at each later time for which a decision was requested. It must call ``request``.
+        on_alarm: Called by the timers that ``wake`` and ``wake_in_background`` set. It must call ``request``.
     """
 
     cdef DecisionState state
     cdef StepState next_step
-    cdef bint is_requested  # something has happened since the last decision began; this can be so in any state
+    cdef bint is_requested  # another decision is needed; this is independent of ``state``
     cdef PolledQueue queue
     cdef EventQueue kernel
     cdef int64_t origin_ns  # the kernel's time at which the trace begins
@@ -76,7 +76,7 @@ cdef class DecisionLoop:
             time_ns = (time_ns + self.interval_ns - 1) // self.interval_ns * self.interval_ns
         if time_ns == self.now_ns():
             return self.request()
-        if time_ns != self.alarm_ns:
+        if time_ns != self.alarm_ns:  # consecutive requests for the same time share one timer
             self.alarm_ns = time_ns
             self.kernel.insert(self.origin_ns + time_ns, NORMAL_PRIORITY, self.on_alarm, ())
         return 0
@@ -93,7 +93,7 @@ cdef class DecisionLoop:
     # ---- the transitions of a decision ---------------------------------------------------------------------------------------
 
     cdef inline void take_request(self) noexcept:
-        """Note that a decision is beginning, so that whatever happens from here on requests another."""
+        """Clear the request as a decision begins, so that any later event requests another decision."""
         self.is_requested = False
 
     cdef inline void decide(self) noexcept:

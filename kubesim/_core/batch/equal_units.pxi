@@ -1,23 +1,26 @@
 # Let equal Pods that wait together, as those of a job array do, share one search for a start. conservative.pyx explains the terms.
 #
-# Two reservations of one Pod each are *equal* if they have the same requests, length, start and node, or are both UNBOOKED. In a row of
-# equal ones, only the first, the *leader*, is searched for. Whatever keeps it from an earlier start or a better node also keeps its
-# *followers* from it, so they get the same start and node while that has room. For example, 64 Pods are reserved on a node from t=900, and
-# the first moves to t=300 on a node with room for 40. The next 39 follow it, and the one after them is the next leader.
+# Two reservations of one Pod each are *equal* if they have the same requests, length, start and node, or are both UNBOOKED. Of consecutive
+# equal ones, only the first, the *leader*, gets a search. Its *followers* could not find an earlier start or a better node, so they get the
+# leader's start and node as long as that node has room.
+#
+# For example, 64 Pods are reserved on a node from t=900, and the first moves to t=300 on a node with room for 40. The next 39 follow it,
+# and the one after them is the next leader.
 
 cdef enum:
     FOLLOWERS_MAX = 64  # shrinks to 2
 
 
 cdef Py_ssize_t count_followers(KeptReservations kept, Py_ssize_t position) except -1:
-    """Return how many equal reservations are directly behind one, and have yet to get their turn. Call this before it moves."""
+    """Return the number of followers of the reservation at ``position``. Call this before that reservation moves."""
     cdef const Reservation *leader = &kept.items[position]
-    cdef Py_ssize_t count = 1, count_max = min(kept.count - position - 1, <int> FOLLOWERS_MAX)
+    cdef Py_ssize_t count_max = min(kept.count - position - 1, <int> FOLLOWERS_MAX)
     if not count_max or kept.forecast.search is None or not can_follow(kept, leader, leader + 1):
         return 0
     cdef UnitRequest request = kept.resources.request_like(leader.unit, leader.unit)
     if request.count > 1 or request.gpu_milli or kept.jobs.state_P[leader.unit] != WAITING:
         return 0
+    cdef Py_ssize_t count = 1
     while count < count_max and can_follow(kept, leader, &leader[count + 1]):
         count += 1
     return count
@@ -26,7 +29,7 @@ cdef Py_ssize_t count_followers(KeptReservations kept, Py_ssize_t position) exce
 cdef inline bint can_follow(KeptReservations kept, const Reservation *leader, const Reservation *other) noexcept:
     if other.start_ns != leader.start_ns or other.shape != leader.shape or other.booking_count != leader.booking_count:
         return False
-    if other.start_ns != UNBOOKED and other.round == kept.round:
+    if other.start_ns != UNBOOKED and other.round == kept.round:  # it has had its search in this round
         return False
     if other.booking_count and booking_at(kept, other, 0).row != booking_at(kept, leader, 0).row:
         return False
@@ -43,6 +46,7 @@ cdef int move_followers(KeptReservations kept, Reservation *leader, Py_ssize_t c
     if has_moved and leader.booking_count:
         count = count_fitting(kept, leader, count)
     if has_moved and count:
+        # The followers are equal, so two calls add all their new bookings to the timeline and remove all their old ones.
         kept.hold(leader, sign=count)
         kept.hold(follower, sign=-count)
     for index in range(count):
@@ -55,27 +59,29 @@ cdef Py_ssize_t count_fitting(KeptReservations kept, const Reservation *leader, 
     cdef const Reservation *follower = leader + 1
     cdef int32_t row = booking_at(kept, leader, 0).row
     cdef int64_t length_ns = leader.length_ns
-    if follower.booking_count and booking_at(kept, follower, 0).row == row:  # from its old start on, each has its own room
+    # Followers that stay on their node already hold room there from their old start on, so only the time before that is checked.
+    if follower.booking_count and booking_at(kept, follower, 0).row == row:
         length_ns = min(length_ns, follower.start_ns - leader.start_ns)
     cdef UnitRequest request = kept.resources.request_like(leader.unit, leader.unit)
-    cdef Partition node = request.partition[0]
-    node.rows = &row
-    node.row_count = 1
-    request.partition = &node
+    cdef Partition leader_node = request.partition[0]
+    leader_node.rows = &row
+    leader_node.row_count = 1
+    request.partition = &leader_node
     request.count = count
     cdef const int64_t *room_NC = kept.timeline.room_during(&request, leader.start_ns, length_ns)
     return kept.resources.count_on_node(room_NC + row * kept.resources.width, &request)
 
 
 cdef inline int copy_reservation(KeptReservations kept, const Reservation *leader, Reservation *follower) except -1:
-    cdef size_t size = leader.booking_count * kept.timeline.booked.shape[1] * sizeof(int64_t)
+    """Overwrite a follower with its leader's reservation. It keeps its unit, its rank, and the memory of its bookings."""
+    cdef size_t size_bytes = leader.booking_count * kept.timeline.booked.shape[1] * sizeof(int64_t)
     cdef Reservation copy = leader[0]
     copy.unit = follower.unit
     copy.rank = follower.rank
     copy.bookings = follower.bookings
-    if size:
+    if size_bytes:
         if not follower.booking_count:
-            copy.bookings = <int64_t *> reallocate(follower.bookings, size)
-        memcpy(copy.bookings, leader.bookings, size)
+            copy.bookings = <int64_t *> reallocate(follower.bookings, size_bytes)
+        memcpy(copy.bookings, leader.bookings, size_bytes)
     follower[0] = copy
     return 0

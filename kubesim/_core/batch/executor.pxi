@@ -12,11 +12,11 @@ cdef class Executor:
     cdef Bookkeeper books
     cdef ForbiddenUnits forbidden
     cdef LivelockGuard guard
-    cdef object demand             # as the attribute of ``Dispatcher``
+    cdef object demand             # see ``Dispatcher.demand``
     cdef int64_t latency_ns        # the delay until the scheduler sees a write
     cdef int64_t cycle_ns          # the duration of one scheduling cycle
     cdef Py_ssize_t released_unit  # the unit that the scheduler is placing, or -1
-    cdef bint confines_gpus        # the scheduler keeps ``released_unit`` to its reserved GPUs
+    cdef bint confines_gpus        # the scheduler may give ``released_unit`` only its reserved GPUs
 
     def __init__(self, JobFeed player not None, Bookkeeper books not None, ForbiddenUnits forbidden, LivelockGuard guard, timing):
         self.player = player
@@ -43,20 +43,22 @@ cdef class Executor:
         return self.released_unit >= 0 and self.jobs.state_P[self.released_unit] == SUBMITTED
 
     cdef int confine_gpus(self, dict gpus) except -1:
-        """Keep the Pods that the scheduler places next to these GPUs. None lifts that limit."""
+        """Restrict the next Pods that the scheduler places to these GPUs. None lifts the restriction."""
         self.books.nodes.confine_gpus(gpus)
         self.confines_gpus = gpus is not None
         self.strategy.gpus = None
         return 0
 
     cdef inline object limits_of(self, Action start):
+        """Return the ``limits`` for ``release``: None for any nodes, a limit for each node, or the rows to use."""
         if start.verb == START:
             return None
         return self.strategy.limit_N if start.verb == START_WITHIN_LIMITS else self.strategy.rows
 
     cdef inline int64_t placement_ns(self, Py_ssize_t unit) noexcept:
         """Return the time for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod."""
-        return 2 * self.latency_ns + self.cycle_ns * (size_of(self.jobs, unit) + self.guard.extra_cycles())
+        cdef int64_t cycle_count = size_of(self.jobs, unit) + self.guard.extra_cycles()
+        return 2 * self.latency_ns + cycle_count * self.cycle_ns
 
     cdef int release(self, Py_ssize_t unit, limits) except -1:
         """Hand a unit to the scheduler. ``limits``, unless None, restrict its nodes as in ``Player.confine``."""
@@ -65,7 +67,7 @@ cdef class Executor:
         self.books.set_state(unit, SUBMITTED)
         if limits is not None:
             self.player.confine(unit, limits.copy())
-        if self.forbidden.has(unit):  # it has its Pods already
+        if self.forbidden.has(unit):  # its Pods were created when the queue gave it up
             return self.forbidden.allow(unit)
         self.player.release(unit)
         return 0

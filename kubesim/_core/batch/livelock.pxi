@@ -1,11 +1,11 @@
-# Notice a queue that keeps deciding although no job gets anywhere, so that its replay still ends. dispatcher.pyx includes this file.
+# Detect a queue that keeps deciding although no job makes progress, so that its replay still ends. dispatcher.pyx includes this file.
 #
 # There are three such cases, each with its limit:
 
 cdef enum:
     NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
-    IDLE_INTERVALS_MAX = 1000  # after this many intervals in which no unit was about to end, the intervals no longer keep a run going
-    RESTARTS_MAX = 10  # once this many decisions have suspended units and then found the scheduler late, it gets more time
+    IDLE_INTERVALS_MAX = 1000  # after this many *idle* intervals, with no change and no end in sight, the intervals cannot prolong a run
+    RESTARTS_MAX = 10  # after this many *restarts* (decisions that suspend, and then find the scheduler late), the scheduler gets more time
 
 
 @cython.final
@@ -17,8 +17,8 @@ cdef class LivelockGuard:
     cdef bint decides_unprompted       # with an interval or an allocator, decisions recur although no job arrives or ends
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
     cdef bint has_suspended            # the current decision has suspended a unit
-    cdef Py_ssize_t restart_count      # the decisions that did so and were abandoned, since the last change or timer
-    cdef Py_ssize_t idle_count         # the intervals in a row without a change, and without a unit that was about to end
+    cdef Py_ssize_t restart_count      # the restarts since the last change (see forbidden.pxi) or timer
+    cdef Py_ssize_t idle_count         # consecutive idle intervals
 
     def __init__(self, JobFeed player not None, Strategy strategy not None, int64_t interval_ns, bint is_polled):
         self.player = player
@@ -51,14 +51,14 @@ cdef class LivelockGuard:
         self.restart_count += self.has_suspended
 
     cdef inline Py_ssize_t extra_cycles(self) noexcept:
-        """Return how many more scheduling cycles the queue waits for a unit than the unit has Pods.
+        """Return how many scheduling cycles the queue waits for a unit, beyond one for each of its Pods.
 
-        Each suspension makes the scheduler retry the Pods that wait, so it can be late for every decision. Ranks that depend on what runs
-        would then suspend units for ever. So the time grows until the queue comes to rest.
+        Each suspension makes the scheduler retry the Pods that wait, so it can be late for every decision. If the ranks depend on which
+        jobs run, the queue would then suspend units for ever. So the wait grows with each restart, until the scheduler is in time.
         """
         return max(0, self.restart_count - RESTARTS_MAX)
 
-    # ---- intervals in which no unit nears its end ----------------------------------------------------------------------------
+    # ---- idle intervals ------------------------------------------------------------------------------------------------------
 
     cdef bint is_wait_futile(self) except -1:
         """Count an interval, and return whether later ones can no longer bring the end of a unit nearer.
@@ -68,7 +68,8 @@ cdef class LivelockGuard:
         """
         cdef Py_ssize_t row
         cdef Progress progress = self.jobs.progress
-        if self.is_polled or progress.exits.handle:  # the array loop has neither faults nor speeds; or a unit's end has a timer
+        # A timer is set for the next end of a unit, unless all are stuck. A polled queue runs in the array loop, where none can be stuck.
+        if self.is_polled or progress.exits.handle:
             self.end_idle_intervals()
             return False
         if not progress.ending_count and all([self.resources.is_closed(row) for row in range(self.resources.row_count)]):

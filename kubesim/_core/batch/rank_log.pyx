@@ -1,10 +1,12 @@
-"""``RankLog``: record the answers of a user's rank function, so that a run which takes jobs can be played again without calling it.
+"""``RankLog``: record the results of a user's rank function, so that a run can be repeated without calling the function again.
 
-Only the order of an answer matters, and that changes little from call to call. So the log keeps the order as a linked list, and records
+A run that takes jobs through ``submit`` sometimes starts a new array loop, which repeats the run so far.
+
+Only the order of a result matters, and that changes little from call to call. So the log keeps the order as a linked list, and records
 the links that each call has changed. If the order A B C D becomes A C D E, it records "A is followed by C", "D by E" and "E by none".
 
-An entry of the log begins with the number of the set of *holdings* that the call has read, since those decide whether the queue calls
-again (dispatcher.pyx). It goes on with pairs of a job and its follower, and ends with END. Array suffixes: J jobs, Q the ranked jobs.
+The log has an entry for each call. It begins with the index of the set of *holdings* that the call has read, since those decide whether
+the queue calls again (sorter.pxi). Pairs of a job and its successor follow, and then END. Array suffixes: J jobs, Q the ranked jobs.
 """
 
 cimport cython
@@ -19,7 +21,7 @@ from array import array
 import numpy as np
 
 cdef enum:
-    NO_JOB = -1  # as a follower, the end of the list; before a follower, its start
+    NO_JOB = -1  # the list's sentinel: it precedes the first job, and follows the last
     END = -2
 
 
@@ -28,12 +30,12 @@ cdef class RankLog:
     """Takes the place of the rank function in each loop of one run."""
 
     cdef object entries
-    cdef Py_ssize_t position      # of the entry that answers the next call; from the end of ``entries`` on, the function does
-    cdef list holdings_sets       # the distinct ones, by their number
-    cdef int32_t[::1] follower_J  # shifted by one, so that NO_JOB has an entry too
-    cdef bint is_entry_open       # whether the last entry still lacks its links, which are known once the queue has sorted
+    cdef Py_ssize_t position       # where the entry for the next call begins; at the end of ``entries``, the function is called
+    cdef list holdings_sets        # the distinct sets of holdings that calls have read
+    cdef int32_t[::1] successor_J  # indexed by job + 1, so that NO_JOB has an item too
+    cdef bint is_entry_open        # whether the last entry still lacks its links, which are known once the queue has sorted
 
-    # Of the present loop:
+    # These belong to the current loop:
     cdef object function
     cdef RankedOrder order
     cdef set holdings_read
@@ -43,18 +45,18 @@ cdef class RankLog:
         self.holdings_sets = []
 
     def take_over(self, Strategy strategy not None, set holdings_read not None):
-        """Answer the calls of a new loop, from the first on. ``holdings_read`` is where its ``QueueState`` notes what a call reads."""
+        """Replace a new loop's rank function, and rewind the log. Its ``QueueState`` adds what a call reads to ``holdings_read``."""
         self.close_entry()
         self.order = strategy.order
         self.function = self.order.ranking.function
         self.order.ranking.function = self
         self.holdings_read = holdings_read
-        self.follower_J = np.full(self.order.is_member_J.shape[0] + 1, NO_JOB, np.int32)
+        self.successor_J = np.full(self.order.is_member_J.shape[0] + 1, NO_JOB, np.int32)
         self.position = 0
 
     @property
     def is_repeating(self):
-        """Whether the present loop has yet to make some of the recorded calls."""
+        """Whether the current loop has yet to make some of the recorded calls."""
         return self.position < len(self.entries)
 
     def __call__(self, jobs, now):
@@ -70,7 +72,7 @@ cdef class RankLog:
         return keys
 
     cdef int close_entry(self) except -1:
-        """Record how the queue has sorted the jobs of the last call. Its list may still have some that had left before that call."""
+        """Record the order that resulted from the last call. ``order.ranked`` may include jobs that had left the queue before it."""
         cdef int32_t previous = NO_JOB
         cdef Ranked item
         if not self.is_entry_open:
@@ -84,29 +86,33 @@ cdef class RankLog:
         self.is_entry_open = False
         return 0
 
-    cdef inline int link(self, int32_t job, int32_t follower) except -1:
-        if self.follower_J[job + 1] != follower:
-            self.follower_J[job + 1] = follower
+    cdef inline int link(self, int32_t job, int32_t successor) except -1:
+        if self.successor_J[job + 1] != successor:
+            self.successor_J[job + 1] = successor
             self.entries.append(job)
-            self.entries.append(follower)
+            self.entries.append(successor)
         return 0
 
     cdef object repeat_entry(self):
-        """Return keys that sort as those of the next entry did."""
+        """Read the next entry, and return keys that give the recorded order."""
+        cdef Py_ssize_t job
         self.holdings_read |= self.holdings_sets[self.entries[self.position]]
         self.position += 1
         while self.entries[self.position] != END:
-            self.follower_J[<Py_ssize_t> self.entries[self.position] + 1] = self.entries[self.position + 1]
+            job = self.entries[self.position]
+            self.successor_J[job + 1] = self.entries[self.position + 1]
             self.position += 2
         self.position += 1
 
-        keys = np.full(self.order.ranking.count, np.nan)  # the queue refuses this, should the run have taken another course
+        # If the run has diverged from the log, a job may keep its NaN, for which the queue raises an error.
+        keys = np.full(self.order.ranking.count, np.nan)
         cdef double[::1] key_Q = keys
-        cdef Py_ssize_t index, place = 0, job = self.follower_J[0]
+        cdef Py_ssize_t index, place = 0
+        job = self.successor_J[NO_JOB + 1]
         while job != NO_JOB:
             index = self.order.ranking.position_of(job)
             if index >= 0:
                 key_Q[index] = place
             place += 1
-            job = self.follower_J[job + 1]
+            job = self.successor_J[job + 1]
         return keys

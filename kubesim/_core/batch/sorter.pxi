@@ -1,18 +1,18 @@
 # Sort the queue when a decision begins, and again after a start that may have changed the order. dispatcher.pyx includes this file.
 #
-# A user's rank function is called when a decision begins. If it has read *holdings*, the values that a start changes, it is called again
-# after each start. If that changes the order, the decision goes back to the front of the queue. The built-in ranks by fair share act like
-# such a function.
+# A user's rank function is called when a decision begins. If it has read *holdings* (values that a start changes, such as the free
+# resources), it is called again after each start. If that changes the order, the decision goes back to the front of the queue. The built-in
+# ranks by fair share act like such a function.
 
 
 @cython.final
 cdef class Sorter:
-    """Has the strategy sort the queue, and notes which holdings a rank function reads meanwhile."""
+    """Tells the strategy to sort the queue, and records which holdings the rank function reads."""
 
     cdef Strategy strategy
     cdef bint ranks_by_shares
     cdef bint rank_reads_holdings  # the last call of the rank function has read a holding
-    cdef set holdings_read, holdings_ranked_by  # as the attributes of ``Dispatcher``
+    cdef set holdings_read, holdings_ranked_by  # see the attributes of ``Dispatcher``
 
     def __init__(self, Strategy strategy not None, bint ranks_by_shares):
         self.strategy = strategy
@@ -21,7 +21,7 @@ cdef class Sorter:
         self.holdings_ranked_by = set()
 
     cdef inline int sort(self, int64_t now_ns, bint is_after_start) except -1:
-        if self.holdings_read:  # a policy may have read some too
+        if self.holdings_read:  # forget earlier reads, which may also be those of a user's policy
             self.holdings_read.clear()
         if is_after_start:
             (<InOrderStrategy> self.strategy).rank_again(now_ns)
@@ -41,13 +41,17 @@ cdef class Sorter:
         cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
         if strategy.phase != SCANNING:  # the user has chosen the job, or the decision ends with a preemption
             return False
-        if self.ranks_by_shares and not may_needless_ranking_show(strategy, has_autoscaler):  # a ranking costs less than the test below
+        # Sorting by fair shares is cheaper than ``can_start_any``, so skip that test if a needless sort is harmless.
+        if self.ranks_by_shares and is_needless_sort_harmless(strategy, has_autoscaler):
             return True
         return strategy.can_start_any(counts_preemption=True)
 
 
-cdef inline bint may_needless_ranking_show(InOrderStrategy strategy, bint has_autoscaler) noexcept:
-    """Return whether a ranking could change a result although no ranked job can start."""
-    if has_autoscaler or not strategy.jobs.ending_count:  # an autoscaler sees the order, or the first job may be given up
-        return True
-    return strategy.order.has_joined or strategy.keeps_reservations  # a job that has joined could start, or be reserved in turn
+cdef inline bint is_needless_sort_harmless(InOrderStrategy strategy, bint has_autoscaler) noexcept:
+    """Return whether sorting again leaves all results unchanged if none of the ranked jobs can start."""
+    if has_autoscaler:  # it sees the order
+        return False
+    if not strategy.jobs.ending_count:  # no running unit will end, so the queue may give up whichever job is first
+        return False
+    # A job that has joined since the last sort could start, and reservations are booked in the queue's order.
+    return not strategy.order.has_joined and not strategy.keeps_reservations

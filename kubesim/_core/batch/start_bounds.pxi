@@ -1,9 +1,9 @@
-# Remember the results of searches for a start, so that later searches can skip the times that have no room.
+# Cache the results of searches for a start, so that later searches can skip the times that have no room.
 # conservative.pyx explains the terms.
 #
 # If the earliest start of a job of 100 s is t=900, no job with equal requests that takes as long or longer can start before t=900. That
-# time is a *bound* for them. Further bookings only take room, so the bound holds until a node gains some. If a reservation then moves away
-# from t=950, a job of 100 s may use its room from t=850 on, so the bound falls to that.
+# time is a *lower bound* for them. Further bookings only take room, so the bound holds until a node gains some. If a reservation then
+# frees room from t=950 on, a job of 100 s that starts after t=850 could use it, so the bound falls to t=850.
 
 cdef enum:  # powers of two
     BOUND_SETS = 64  # shrinks to 2
@@ -11,7 +11,7 @@ cdef enum:  # powers of two
 
 
 cdef struct StartBound:
-    int64_t epoch       # it is void unless this is the cache's present one
+    int64_t epoch       # the entry is valid only while this equals ``StartBounds.searched.epoch``
     int64_t shape, length_ns
     int64_t start_ns
     int64_t seen_gains  # ``GainLog.count`` when it was found
@@ -19,12 +19,12 @@ cdef struct StartBound:
 
 @cython.final
 cdef class StartBounds:
-    """A cache of bounds. Call ``look_up`` before a search, and ``record`` after it."""
+    """A set-associative cache of bounds. Call ``look_up`` before a search, and ``record`` after it."""
 
     cdef GainLog gains
     cdef StartBound bounds[<int> BOUND_SETS][<int> BOUNDS_PER_SET]  # the shape selects the set
-    cdef StartBound searched   # the epoch, and the unit of the last ``look_up``
-    cdef int64_t job           # that unit's job if there are quotas, and otherwise -1
+    cdef StartBound searched   # the current epoch, and the shape and length of the last ``look_up``
+    cdef int64_t job           # the job of the last ``look_up`` if there are quotas, and otherwise -1
     cdef StartBound *replaced  # the entry that ``record`` overwrites, or NULL
     cdef size_t lookup_count
 
@@ -33,7 +33,7 @@ cdef class StartBounds:
         self.clear()
 
     cdef inline void clear(self) noexcept:
-        """Forget all bounds, since room may be gained that is not logged."""
+        """Invalidate all bounds. Call this when room may have become free without an entry in ``gains``."""
         self.searched.epoch += 1
 
     cdef inline int64_t look_up(self, int64_t shape, int64_t length_ns, int64_t job) noexcept:
@@ -47,6 +47,7 @@ cdef class StartBounds:
         cdef StartBound *bounds = self.bounds[shape & (<int> BOUND_SETS - 1)]
         cdef StartBound *bound
         cdef StartBound *latest = NULL
+        # Unless the set has an invalid entry or one for this shape and length, its entries are replaced in rotation.
         self.replaced = bounds + (self.lookup_count & (<int> BOUNDS_PER_SET - 1))
         for bound in bounds[: <int> BOUNDS_PER_SET]:
             if bound.epoch != self.searched.epoch:
@@ -61,7 +62,8 @@ cdef class StartBounds:
                 latest = bound
         if latest == NULL:
             return 0
-        return min(latest.start_ns, self.gains.first_start_since(latest.seen_gains) - length_ns + 1)
+        cdef int64_t first_gain_ns = self.gains.first_start_since(latest.seen_gains)
+        return min(latest.start_ns, first_gain_ns - length_ns + 1)  # the second is the first start that overlaps a gain
 
     cdef inline void record(self, int64_t start_ns) noexcept:
         """Note the earliest start of the unit that was last looked up."""

@@ -36,7 +36,7 @@ cdef Failure failure_of(CycleInputs inputs, PodInfo info):
 
 
 cdef Failure new_failure(CycleInputs inputs, PodInfo info, NodeFits fits, FailureMessages messages):
-    """Run PostFilter, and word the message; None if the Python cycle must do so."""
+    """Run PostFilter, and build the message; None if the Python cycle must do so."""
     cdef Failure failure = Failure.__new__(Failure)
     failure.plugins = messages.plugins(fits)
     failure.reasons = messages.reasons(fits)
@@ -53,25 +53,34 @@ cdef Failure new_failure(CycleInputs inputs, PodInfo info, NodeFits fits, Failur
 
 cdef inline bint lacks_resources(NodeFits fits) noexcept:
     """Return whether the requests alone fit on no node, not even after preemption."""
-    return not (fits.feasible_count or fits.counts[CANDIDATE_BIT] or fits.gpu_need) and fits.limits is None
+    if fits.feasible_count or fits.counts[CANDIDATE_BIT]:
+        return False
+    return not fits.gpu_need and fits.limits is None  # otherwise a shared GPU or a limit may be the cause
 
 
 cdef NodeFits complete_fits(CycleInputs inputs, CachedRules rules, PodInfo info):
-    """Return the verdicts of all of a Pod's filters, or None. Its limits are left out if no node gets as far as those."""
+    """Return the verdicts of all of a Pod's filters, including its limits (limits.pyx); None if the Python cycle must run them."""
     cdef NodeFits fits = inputs.node_fits_for(rules, info, None, must_compute=True)
-    if fits is None or (lacks_resources(fits) and not info.facts.features & PLUGIN_FEATURES):
+    if fits is None:
+        return None
+    # A node is rejected by its first failing filter, so the limits that come after the resource filter cannot change this result.
+    if lacks_resources(fits) and not info.facts.features & PLUGIN_FEATURES:
         return fits
     cdef tuple limit_rules = inputs.limit_rules_of(info)
+    if limit_rules is None:
+        return None
     if not limit_rules:
-        return None if limit_rules is None else fits
+        return fits
     return inputs.node_fits_for(rules, info, inputs.limits_for(limit_rules), must_compute=True)
 
 
 cdef bytes failure_key(NodeFits fits):
-    """Return all that the messages of a failure depend on, apart from the node rules and the Pod's nomination."""
+    """Return a cache key with everything that a failure's messages depend on, apart from the node rules and the Pod's nomination."""
+    # The key has a header, the column of each requested resource, and a word for each verdict bit that occurs, with its number of nodes.
     cdef uint32_t words[1 + AMOUNTS_MAX + VERDICT_BITS]
     cdef Py_ssize_t index, count = 1 + fits.demand.size
-    words[0] = fits.demand.size << 3 | (fits.limits is not None) << 2 | (fits.gpu_need != 0) << 1 | (fits.preempts != 0)
+    cdef uint32_t flags = (fits.limits is not None) << 2 | (fits.gpu_need != 0) << 1 | (fits.preempts != 0)
+    words[0] = fits.demand.size << 3 | flags
     for index in range(fits.demand.size):
         words[1 + index] = fits.demand.columns[index]
     for index in range(FIRST_LIMIT_BIT if fits.limits is None else VERDICT_BITS):

@@ -1,4 +1,4 @@
-# The filter steps that the compiled cycle makes for each Pod: for shared GPUs, and for nominated Pods. cycle.pyx includes this file.
+# The filter steps that the compiled cycle creates for each Pod: for shared GPUs, and for nominated Pods. cycle.pyx includes this file.
 
 
 @cython.final
@@ -20,31 +20,35 @@ cdef class GpuFilter(Step):
 
 @cython.final
 cdef class NominatedFilter(Step):
-    """Applies ``fits``, which has no limits, and then rejects the rows on which nominated Pods break ``limits``. O(nominated nodes)."""
+    """Applies ``fits``, and then rejects the rows that violate ``limits`` once their nominated Pods are counted. O(nominated nodes)."""
 
-    cdef NodeFits fits
+    cdef NodeFits fits  # computed without limits
     cdef Limits limits
     cdef AvailabilityCache availability
 
     cdef int apply(self, Scan scan) except -1:
         cdef Py_ssize_t row
+        cdef list nominated
         self.fits.apply(scan)
         for name in self.availability.nominator.by_node:
             row = self.availability.nominator.row_of.get(name, NO_ROW)
             if 0 <= row < scan.size and has_row(scan.feasible, row):
-                if self.limits.reasons(row, None, self.availability.nominated_on(row, self.fits.priority)):
+                nominated = self.availability.nominated_on(row, self.fits.priority)
+                if self.limits.reasons(row, None, nominated):
                     remove_row(scan.feasible, row)
         return 0
 
 
 cdef Step nominated_step(CycleInputs inputs, CachedRules rules, PodInfo info):
-    """Return a filter for the node rules and for all that nominated Pods change, or None."""
+    """Return one filter that applies the node rules and accounts for nominated Pods; None if the Python cycle must do that."""
     cdef NodeFits fits = inputs.node_fits_for(rules, info, None, must_compute=True)
     if fits is None or not fits.feasible_count:
         return fits
     cdef tuple limit_rules = inputs.limit_rules_of(info)
+    if limit_rules is None:
+        return None
     if not limit_rules:
-        return None if limit_rules is None else fits
+        return fits
     cdef Limits limits = inputs.limits_for(limit_rules)
     if limits.is_local:
         return inputs.node_fits_for(rules, info, limits, must_compute=True)
@@ -57,7 +61,10 @@ cdef Step nominated_step(CycleInputs inputs, CachedRules rules, PodInfo info):
 
 
 cdef tuple filter_steps(CycleInputs inputs, FixedPlan plan, Step for_nominated, PodInfo info):
-    """Return the filters that a ``Scan`` must apply after its resource filter; None if nominated Pods exist and have no step."""
+    """Return the filters that a ``Scan`` must apply after its resource filter.
+
+    If any Pod is nominated, the only filter is ``for_nominated``, the result of ``nominated_step``. If that is None, so is the result.
+    """
     if len(inputs.availability.nominator):
         return None if for_nominated is None else (for_nominated,)
     cdef int64_t need = inputs.gpu_need(info)
@@ -70,7 +77,7 @@ cdef tuple filter_steps(CycleInputs inputs, FixedPlan plan, Step for_nominated, 
 
 
 cdef Scan filtered_scan(CycleInputs inputs, PodInfo info):
-    """Run all filters for a Pod, and return the ``Scan``, with its set of ``feasible`` rows; None if the Python cycle must."""
+    """Run all filters for a Pod, and return the ``Scan``, with its ``feasible`` rows; None if the Python cycle is needed."""
     cdef CachedRules rules = inputs.rules_of(info)
     if rules is None or info.facts.features & PLUGIN_FEATURES:
         return None

@@ -23,11 +23,11 @@ from kubesim._core.api.memo import evict_if_full
 
 cdef enum:
     RULE_SETS_MAX = 1024  # shrinks to 1
-    RECENT_FITS = 127  # the number of buckets in ``CycleInputs.recent_fits``; shrinks to 1
-    PROBED_BUCKETS = 4  # shrinks to 1
+    RECENT_FITS = 127  # the number of hash values for ``CycleInputs.recent_fits``; shrinks to 1
+    PROBED_BUCKETS = 4  # how many consecutive buckets a lookup tries; shrinks to 1
     LIMITS_MAX = 64  # each takes up to about 20 bytes per node and limit; shrinks to 1
 
-# Reasons to give up. The ``CycleSource`` returns these and others in place of what it cannot describe.
+# Reasons to give up. The ``CycleSource`` also returns such a string, in place of a result that it cannot give.
 HAS_DEVICES = "ResourceClaims"
 NAMES_NODE = "names its node"
 NO_NODES = "no nodes"
@@ -91,20 +91,22 @@ cdef class CycleInputs:
         return rules
 
     cdef CachedRules rules_without_devices(self, PodInfo info):
-        """Like ``rules_of``, for the work that no limit can do for devices."""
+        """Like ``rules_of``, but give up on a Pod with ResourceClaims, since no ``Limit`` describes devices."""
         return self.give_up(HAS_DEVICES) if info.facts.features & DEVICES else self.rules_of(info)
 
     cdef FixedPlan plan_for(self, CachedRules rules, PodInfo info):
         """Return the steps of a Pod's node rules, or None if the profile needs further plugins for it."""
         if rules.plan is None:
-            rules.plan = self.unless_reason(rules.why_no_plan or self.source.fixed_plan(info))
+            plan_or_reason = rules.why_no_plan or self.source.fixed_plan(info)
+            rules.plan = self.unless_reason(plan_or_reason)
             rules.why_no_plan = self.reason if rules.plan is None else None
         return rules.plan
 
     cdef Demand required_demand(self, CachedRules rules, PodInfo info):
         """Return the requests that must fit on a node, or None if these requests and ``rules.mask`` do not suffice to filter the nodes."""
         if rules.mask is None:
-            rules.mask = self.unless_reason(rules.why_no_mask or self.source.mask(info))
+            mask_or_reason = rules.why_no_mask or self.source.mask(info)
+            rules.mask = self.unless_reason(mask_or_reason)
             if rules.mask is None:
                 rules.why_no_mask = self.reason
                 return None
@@ -124,8 +126,8 @@ cdef class CycleInputs:
         cdef tuple rules = self.planner.plan(info).limit_rules()
         if not rules and not info.facts.features & (HOST_PORTS | STORAGE):
             return rules
-        cdef tuple earlier_rules = self.unless_reason(self.source.limits.rules(info))
-        return None if earlier_rules is None else earlier_rules + rules
+        cdef tuple port_and_volume_rules = self.unless_reason(self.source.limits.rules(info))
+        return None if port_and_volume_rules is None else port_and_volume_rules + rules
 
     cdef Limits limits_for(self, tuple rules):
         """Return the up-to-date ``Limits`` of some rules."""
@@ -138,7 +140,7 @@ cdef class CycleInputs:
         return limits
 
     cdef NodeFits node_fits_for(self, CachedRules rules, PodInfo info, Limits limits, bint must_compute):
-        """Return the up-to-date filter results of a Pod on all nodes, or None if ``required_demand`` is.
+        """Return the up-to-date filter results of a Pod on all nodes, or None if ``required_demand`` gives up.
 
         Unless ``must_compute`` is true, also return None if no results are cached for the Pod's request.
         """
@@ -151,8 +153,8 @@ cdef class CycleInputs:
         cdef int64_t need = self.gpu_need(info)
         cdef int64_t priority = info.facts.priority
         cdef bint preempts = not self.post_filter.refusal(info)
-        # An entry is in one of the buckets from ``first`` on. With only one, two requests that collide would evict each other, and each
-        # attempt would evaluate all nodes.
+        # Probe several buckets, from ``first`` on. With only one, two requests that collide would evict each other, and each attempt would
+        # evaluate all nodes.
         cdef size_t addresses = <size_t> <void *> rules.mask ^ <size_t> <void *> limits
         cdef size_t first = (demand.fingerprint() ^ <uint32_t> priority ^ addresses) % RECENT_FITS
         cdef size_t bucket

@@ -65,7 +65,7 @@ cdef str full_message(PostFilter post_filter, str preemption_message):
 
 
 cdef bint awaits_victims(AvailabilityCache availability, PostFilter post_filter, PodInfo info, NodeFits fits) except -1:
-    """Return whether the Pod could still fit on its nominated node, and one of its victims is terminating there."""
+    """Return whether preemption could still help on the Pod's nominated node, and a victim is terminating there."""
     node_name = info.nominated_name()
     cdef Py_ssize_t row = availability.nominator.row_of.get(node_name, NO_ROW) if node_name else NO_ROW
     if row < 0 or not fits.is_resolvable(row):
@@ -75,13 +75,13 @@ cdef bint awaits_victims(AvailabilityCache availability, PostFilter post_filter,
 
 cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, PodInfo info, NodeFits fits, Failure failure) except -1:
     """Choose the best node for preemption, and store it and its victims in ``failure``. There must be a candidate node."""
-    # As upstream does, examine only ``wanted`` candidates, starting at a random one of the nodes on which preemption might help.
+    # As upstream does, examine only ``wanted`` candidates, starting at a random *resolvable* node: one where evictions might help.
     cdef Py_ssize_t resolvable_count = fits.resolvable_count()
     cdef Py_ssize_t start = 0
     cdef Py_ssize_t wanted = max(resolvable_count * post_filter.percentage // 100, post_filter.absolute)
     if post_filter.stream is not None and resolvable_count > wanted:
         start = post_filter.stream.draw_below(resolvable_count)
-        if resolvable_count < len(availability.pods):  # otherwise that number is the row
+        if resolvable_count < len(availability.pods):  # if all nodes are resolvable, the drawn index is already the row
             start = fits.resolvable_row(start)
     cdef AvailableResources available = availability.for_priority(fits.priority, info.uid)
     cdef EvictablePodsCache evictable = post_filter.evictable

@@ -166,7 +166,11 @@ class ImageTable:
 
     def set(self, row: int, images: list[dict[str, Any]] | None) -> None:
         """Replace a row's images by those of ``status.images``."""
-        new = {name: image.get("sizeBytes") or 0 for image in images or () for name in image.get("names") or ()}
+        new: dict[str, int] = {}
+        for entry in images or ():
+            size_bytes = entry.get("sizeBytes") or 0
+            for name in entry.get("names") or ():
+                new[name] = size_bytes
         old = self._by_row.get(row, {})
         if new == old:
             return

@@ -42,16 +42,19 @@ def targets_of(cluster: Cluster) -> Targets:
     provider = None if cluster.autoscaler is None else cluster.faults.target.provider()
     pools = [pool for pool, _, _ in provider.offering_keys()] if provider else []
     spot_nodes = provider.spot_nodes(pool="", zone="") if provider else ()
+    components = (*CONTROL_PLANE, "kubelet") if nodes else CONTROL_PLANE
+    etcd_hosts = [name for name, host in hosts.items() if "etcd" in host.processes]
+    placements = [(name, process) for name, host in hosts.items() for process in host.processes]
     return Targets(
         programs=tuple(cluster.supervisor.controllers),
-        components=(*CONTROL_PLANE, "kubelet") if nodes else CONTROL_PLANE,
+        components=components,
         nodes=nodes,
         pod_labels=_pod_labels(cluster),
         pools=tuple(dict.fromkeys(pools)),
         spot_nodes=tuple(spot_nodes),
         hosts=tuple(hosts),
-        members=tuple(name for name, host in hosts.items() if "etcd" in host.processes),
-        placements=tuple((name, process) for name, host in hosts.items() for process in host.processes),
+        members=tuple(etcd_hosts),
+        placements=tuple(placements),
         host_latencies=HOST_LATENCIES,
         quorum_seed_count=10,
     )

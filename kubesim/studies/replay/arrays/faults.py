@@ -1,8 +1,8 @@
-"""Play a trace with node faults in the array loop, the compiled fast path of replays.
+"""Replay a trace with node faults in the array loop, the compiled fast path of replays.
 
-The faults, the Node objects and the controllers that react to them are those of the general loop, in ``../direct/``. ``_Backend`` gives
-them the members of that loop's store, log, watch and kubelets that they use. A *row* is the index of a node, and a *mask* (suffix M) is
-the set of the rows that some Pods may use.
+The faults, the Node objects and the controllers that react to them are those of the general loop, in ``../direct/``. They expect that
+loop's store, log, watch and kubelets, and ``_Backend`` stands in for all four. A *row* is the index of a node, and a *mask* (suffix M) is
+the set of rows that some Pods may use.
 """
 
 from collections.abc import Callable
@@ -39,13 +39,13 @@ from kubesim.workload.traces.trace import Trace
 
 
 class FaultPlayer(ArrayPlayer):
-    """Plays a run with faults. It changes ``nodes`` and ``plan``, which therefore serve no other run."""
+    """Replays a trace with faults. It modifies ``nodes`` and ``plan``, so no other run may share them."""
 
     @long_creation
     def __init__(self, config: ClusterConfig, seed: int, trace: Trace, nodes: FixedNodes, plan: Plan, faults: Scenario) -> None:
         super().__init__(config, seed, trace, nodes, plan)
         self._tracks_progress = True
-        self.use_progress(Progress(Steps(self.kernel), trace), True)
+        self.use_progress(Progress(Steps(self.kernel), trace), is_tracked=True)
         backend: Any = _Backend(self)
         first_nodes = registered_nodes(config, self.origin_ns)
         direct_nodes = DirectNodes(config, backend, backend, first_nodes)
@@ -66,12 +66,14 @@ class FaultPlayer(ArrayPlayer):
         """As in ``ArrayPlayer``."""
         attempts = Attempts.of(*self.columns(), may_change=not self.done)
         history = NodeVersions(self._node_history)
-        outcome = (self.now_ns, list(self._target.warnings), self._target.log_since(self.origin_ns), self.is_played_whole)
-        return partial(tabulate_replay, self.trace, attempts, Times.of(self), history, *outcome)
+        warnings = list(self._target.warnings)
+        fault_log = self._target.log_since(self.origin_ns)
+        times = Times.of(self)
+        return partial(tabulate_replay, self.trace, attempts, times, history, self.now_ns, warnings, fault_log, self.is_played_whole)
 
 
 class _Backend(NodeFaults):
-    """Adds what needs the scheduler's plugins: the Pods' tolerations, the masks, and the queueing hints."""
+    """Adds the parts that need the scheduler's Python plugins: the Pods' tolerations, the masks, and the queueing hints."""
 
     def __init__(self, player: FaultPlayer) -> None:
         super().__init__(player)
@@ -81,13 +83,15 @@ class _Backend(NodeFaults):
         self._engine = engine = player.engine
         self._trace = trace = player.trace
         self._plan = plan = player.shared_plan
-        plan.classes_N = np.full(len(plan.classes_N), 2**CLASS_COUNT - 1, np.uint64)  # any mask may gain a row
+        # Any mask may gain a row later, so mark each row as allowed for all classes of masks (cohorts.pxi).
+        plan.classes_N = np.full(len(plan.classes_N), 2**CLASS_COUNT - 1, np.uint64)
         self._sample_of = cache(lambda template: engine.parse(sample_pod(trace.templates[template])))
-        _, first_template_M = np.unique(np.asarray(plan.infos)[plan.info_T, 0], return_index=True)
+        mask_T = np.asarray(plan.infos)[plan.info_T, 0]  # the mask of each template
+        _, first_template_M = np.unique(mask_T, return_index=True)
         self._sample_M = list(map(self._sample_of, first_template_M.tolist()))
         self._verdicts_M = [cast(NodeVerdicts, engine.plain_profile().verdicts(pod)) for pod in self._sample_M]
         self._hints = engine.plain_profile().queueing_hints()
-        self._exclusions: dict[tuple[int, frozenset[Any]], int] = {}  # numbers each mask with the rejections that it has had
+        self._exclusions: dict[tuple[int, frozenset[Any]], int] = {}  # (a mask, why it excludes nodes) -> a serial number
         self._read_masks(row=0)
 
     def new_attempt(self, number: int, pod: int, node_name: str, is_seen_bound: bool) -> SimpleNamespace:
@@ -103,11 +107,15 @@ class _Backend(NodeFaults):
         self._read_masks(self._engine.row_of(name_of(new)))
         has_opened_M = [was_empty and verdicts.open_N.any() for was_empty, verdicts in zip(was_empty_M, self._verdicts_M)]
         for event in node_changes(old, new):
-            if event != NODE_CONDITION:
+            wakes_cohorts = event != NODE_CONDITION  # as in ``BacklogScreen.wakes``
+            if wakes_cohorts:
                 self.retry_cohorts(has_opened_M, REPORTED_PODS_MAX)
-            self.requeue(cache(partial(self._may_help, self._hints.get(event, []), old, new)), wakes_cohorts=event != NODE_CONDITION)
+            hints = self._hints.get(event, [])
+            may_help = cache(partial(self._may_help, hints, old, new))
+            self.requeue(may_help, wakes_cohorts)
 
     def _read_masks(self, row: int) -> None:
+        """Recompute the masks after the node in ``row`` has changed, and pass them to the array loop."""
         exclusion_M = []
         for mask, verdicts in enumerate(self._verdicts_M):
             verdicts.refresh()
@@ -117,8 +125,11 @@ class _Backend(NodeFaults):
         self.on_masks_changed(row, exclusion_M)
 
     def _may_help(self, hints: list[tuple[str, Any]], old: Object, new: Object, exclusion: int, reasons: int) -> bool:
-        """Ask the queueing hints of the plugins that have rejected a Pod. The last bit of ``reasons`` is that of the single GPUs."""
+        """Return whether a plugin that has rejected a Pod wants it retried after this change of a node."""
         mask, rejections = list(self._exclusions)[exclusion]
         has_rejected = {plugin: count for plugin, _, count in rejections}
-        has_rejected[GpuDevices.name], has_rejected["NodeResourcesFit"] = divmod(reasons, 2 << len(self._trace.resources))
+        # ``reasons`` has a bit for each resource, then one for the number of Pods, and last one for the individual GPUs.
+        gpu_bit = 1 << (len(self._trace.resources) + 1)
+        has_rejected["NodeResourcesFit"] = reasons & (gpu_bit - 1)
+        has_rejected[GpuDevices.name] = reasons & gpu_bit
         return any(has_rejected.get(plugin) and hint(self._sample_M[mask], old, new) for plugin, hint in hints)

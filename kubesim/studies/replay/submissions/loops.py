@@ -63,8 +63,10 @@ class LoopFactory:
         ``is_first`` says that this is the first loop of a run. No other loop is in use then, so the trace of an earlier one can be reused.
         """
         first = self._first_start
-        if first is not None and is_first and type(seed) is int and 0 <= seed <= SEED_MAX and first.layout == layout:
-            return first.repeat(seed)
+        # ``repeat`` does not check the seed, so any other seed takes the general path, which converts or rejects it.
+        is_plain_seed = type(seed) is int and 0 <= seed <= SEED_MAX
+        if is_first and is_plain_seed and first is not None and first.layout == layout:
+            return first.repeat(int(seed))
         if given is None:
             trace = layout.trace([], is_pod_per_core=False)
         else:
