@@ -35,6 +35,7 @@ def with_plain_beginning(case, rng):
 def past_of(case, until):
     """Return where and when each Pod has run before a time."""
     pods = (pod for pod in case.replay().pods if pod["node"] and pod["bound"] < until)
+    pods = (pod for pod in pods if not pod["name"].startswith("other-"))
     return sorted((pod["name"], pod["bound"], pod["node"], min(pod["ended"] or until, until)) for pod in pods)
 
 
@@ -75,6 +76,38 @@ def test_a_fault_of_a_node_that_only_a_later_job_may_use_does_not_change_the_pas
     nodes = [{"name": pool, "labels": f"pool={pool}", "cpu": 4, "memory": "8Gi"} for pool in "ab"]
     faults = [{"fault": fault, "node": "b", "at": "50s", "duration": "100s"}]
     check_past(Case(jobs, nodes, {"queue": "las", "faults": faults}), count=2)
+
+
+def two_pools(rng):
+    """Return jobs that take turns in pool a, one that comes much later for pool b, and the nodes."""
+    arrivals = sorted(rng.sample(range(20), 3))
+    jobs = [{"arrival": arrival, "duration": rng.choice([100, 150]), "cpu": 4, "node_selector": "pool=a"} for arrival in arrivals]
+    jobs.append({"arrival": 500, "duration": 10, "cpu": 1, "node_selector": "pool=b"})
+    return jobs, [{"name": pool, "labels": f"pool={pool}", "cpu": 4, "memory": "8Gi"} for pool in "ab"]
+
+
+def other_pod(seconds):
+    """Return a Job whose Pod is on node b for so long."""
+    container = {"name": "main", "image": "busybox", "command": ["sleep", str(seconds)]}
+    pod = {"restartPolicy": "Never", "nodeSelector": {"pool": "b"}, "containers": [container]}
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "other"}, "spec": {"template": {"spec": pod}}}
+
+
+def test_another_pod_on_a_node_that_only_a_later_job_may_use_does_not_change_the_past():
+    jobs, nodes = two_pools(random.Random(0))
+    check_past(Case(jobs, nodes, {"queue": "las", "manifests": [other_pod(50)]}), count=3)
+
+
+@pytest.mark.slow
+@for_seeds(12)
+def test_no_change_of_a_node_that_only_a_later_job_may_use_changes_the_past(seed):
+    rng = random.Random(seed)
+    jobs, nodes = two_pools(rng)
+    seconds = rng.randint(25, 200)
+    kind = rng.choice(["fail-node", "shutdown-node", "drain-node", "disk-pressure", "partition"])
+    fault = {"fault": kind, "node": "b", "at": f"{rng.randint(25, 200)}s", "duration": f"{seconds}s"}
+    changes = rng.sample([("faults", [fault]), ("manifests", [other_pod(seconds)])], rng.randint(1, 2))
+    check_past(Case(jobs, nodes, {"queue": rng.choice(["las", "las", "las", rng.choice(QUEUES)]), **dict(changes)}), count=3)
 
 
 @pytest.mark.parametrize("queue", ["backfill", "conservative"])

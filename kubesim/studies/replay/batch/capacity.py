@@ -49,7 +49,7 @@ class NodeCapacity:
         self.mask_J: Ints = derived.by_template(self._mask_T.__getitem__)
         self.arrived_masks: list[int] | None = None
         self._open_to_arrived = (0, np.zeros(0, bool))  # how many of those masks are in the array, and which nodes they have
-        self._rows_in_service = self._read_rows_in_service()
+        self._in_service: list[object] = []
         self._read_or_restore(key=(resource_names, specs))
         self._next_spare_mask = len(specs)
         if isinstance(player.trace, OpenTrace) and player.trace.spare_mask_count:
@@ -112,7 +112,8 @@ class NodeCapacity:
         allocatable_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
         allowed_MN = np.array([self._allowed_N(pod) for pod in self._sample_pods], bool).reshape(len(self._sample_pods), count)
         self._is_open_N = np.asarray(allowed_MN.any(axis=0))
-        size_NC = np.hstack((allocatable_NR - self._used_by_others(count), self._gpu_sizes(allocatable_NR)))
+        left_NR = allocatable_NR - self._used_by_others(count)
+        size_NC = np.hstack((left_NR, self._gpu_sizes(allocatable_NR)))
         size_NC *= self._is_open_N[:, None]
         if any(self._interference):
             self._peak_NR = _maximum(self._peak_NR, allocatable_NR)
@@ -120,12 +121,11 @@ class NodeCapacity:
 
         size_NC = np.ascontiguousarray(_padded(size_NC, like=self.size_NC), np.int64)
         allowed_MN = _padded(allowed_MN, like=self.allowed_MN)
-        # A fault must count even if no job may use its node. Otherwise a later job that may would add a decision to the past.
-        rows_in_service = self._read_rows_in_service()
-        is_same_service = rows_in_service == self._rows_in_service
-        if is_same_service and np.array_equal(size_NC, self.size_NC) and np.array_equal(allowed_MN, self.allowed_MN):
+        # A change must count even if no job may use its node. Otherwise a later job that may would add a decision to the past.
+        in_service = self._describe_nodes_in_service(left_NR)
+        if in_service == self._in_service and np.array_equal(size_NC, self.size_NC) and np.array_equal(allowed_MN, self.allowed_MN):
             return False
-        self._rows_in_service = rows_in_service
+        self._in_service = in_service
         self.size_NC = size_NC
         self.allowed_MN = allowed_MN
         self._open_to_arrived = (0, np.zeros(0, bool))
@@ -190,14 +190,17 @@ class NodeCapacity:
         infos = (info for row in range(self.table.row_count) for info in self.table.pods[row].values())
         return any(info.facts.priority < priority and not self._player.is_trace_pod(info) for info in infos)
 
-    def _read_rows_in_service(self) -> list[int]:
-        """In a replay with faults, return the rows of the nodes that are neither gone, cordoned nor tainted for a condition."""
-        if not self._interference.has_faults:
+    def _describe_nodes_in_service(self, left_NR: Ints) -> list[object]:
+        """If nodes can change, return what any job could see of those that are neither gone, cordoned nor tainted for a condition."""
+        if not any(self._interference) and self._player.autoscaler is None:
             return []
         table = self.table
         is_tainted_N = table.evaluate_taints(lambda taints: any(key.startswith("node.kubernetes.io/") for key, _, _ in taints), None)
         is_out_N = (is_tainted_N != 0) | (table.unschedulable_N[: table.row_count] != 0)
-        return np.flatnonzero(table.named_N(None) & ~is_out_N).tolist()
+        rows = np.flatnonzero(table.named_N(None) & ~is_out_N)
+        taint_count_N = table.evaluate_taints(lambda taints: sum(effect != "PreferNoSchedule" for _, _, effect in taints), None)
+        labels = [table.labels[row] for row in rows.tolist()]
+        return [rows.tobytes(), left_NR[rows].tobytes(), taint_count_N[rows].tobytes(), labels]
 
     def _used_by_others(self, count: int) -> Ints:
         """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""
