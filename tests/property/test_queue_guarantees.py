@@ -12,6 +12,8 @@ The checks read only when each Pod had which node. A *unit* is a gang, or one Po
 - late: With EASY, the first waiting unit starts no later than the running units' estimates allowed whenever it was first. With
   conservative, each starts no later than its first reservation, unless one gets ahead of it or a run outlasts its estimate.
 - starved: With EASY, no later job of an owner delays the time at which its first job gets its quota.
+- futile: No unit is evicted at the instant in which it starts, unless another preemption is under way, owners borrow, or a run
+  outlasts its estimate.
 
 queues/cases.py draws a case, and queues/checker.py checks it. A failure shows the case with the fewest jobs that still fails.
 """
@@ -53,6 +55,7 @@ THEMES = {
     "a reservation is kept after an early end": Theme(["limits", "quotas"], "conservative", 3),
     "a reservation keeps its GPU": Theme(["shares", "limits", "crowded"], "conservative", 30),
     "a score chooses among the nodes that keep all reservations": Theme(["score", "limits"], "conservative", 19),
+    "a backfilled job causes no preemption": Theme(["early end", "crowded", "priorities"], "conservative", 7),
     "borrowers leave every reservation": Theme(["quotas", "borrowing", "crowded"], "conservative", 205),
     "a job that is kept out reserves nothing": Theme(["endless", "crowded"], "backfill", 7),
     "a job that was given up keeps to its quota": Theme(["quotas", "endless", "priorities"], None, 500101),

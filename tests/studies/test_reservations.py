@@ -37,6 +37,22 @@ def test_the_first_job_preempts_once_a_reserved_job_has_taken_its_room():
     assert (found["wide"], found["small"]) == (200, 200)
 
 
+@pytest.mark.parametrize("loop", [nullcontext, general_loop])
+@pytest.mark.parametrize("low_duration", [50, 100], ids=["ends before the reservation", "runs beside it"])
+def test_a_backfilled_job_is_not_evicted_for_one_that_waits_for_a_reservation(low_duration, loop):
+    """From 100 on "first" has room, but "wide" is reserved at 200. If "first" evicted "low", it would delay "wide" until 620."""
+    rows = [("gpu", 0, 100, 1000, 0, 1, 5), ("cpu", 0, 200, 200, 3, 0, 5), ("first", 1, 500, 500, 5, 1, 5), ("wide", 2, 300, 300, 7, 0, 5)]
+    rows.append(("low", 120, low_duration, low_duration, 1, 0, 0))
+    with loop():
+        found = starts(("time_limit", "cpu", "gpu", "priority"), rows, [{"cpu": 8, "gpu": 1}], queue="conservative")
+    assert (found["low"], found["wide"], found["first"]) == (120, 200, 500)
+
+
+def test_a_backfilled_job_is_evicted_if_that_delays_no_reservation():
+    rows = [("gpu", 0, 100, 1000, 0, 1, 5), ("first", 1, 500, 500, 5, 1, 5), ("low", 2, 900, 900, 4, 0, 0)]
+    assert starts(("time_limit", "cpu", "gpu", "priority"), rows, [{"cpu": 8, "gpu": 1}], queue="conservative")["first"] == 100
+
+
 @pytest.mark.parametrize("chooser", ["nobody", "score", "policy"])
 def test_only_user_code_may_leave_the_reserved_nodes(chooser):
     """Both nodes are free at 100. The small one is the fuller while "next" waits, and so is reserved."""

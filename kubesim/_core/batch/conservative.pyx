@@ -8,7 +8,8 @@ in_order.pyx and forecast.pyx explain the terms. These are the rules:
 3. A unit whose start has come is *due*, and starts on its reserved nodes.
 4. If a unit gets ahead of others in the order, all from there on are dropped and booked again. So are they if a unit misses its start,
    and all are if the nodes change, or a Pod runs where or when it was not expected to. The first unit gets ahead of those of lower
-   priority if only their reservations keep it from starting.
+   priority if only their reservations keep it from starting. It does not evict the units that have overtaken it if it would wait for
+   a reservation without them.
 5. A user's code still chooses the nodes of a unit that is due, among those that keep all other reservations.
 
 For example, a node has 4 cores. A job of 1 has a limit of t=1000, and one of 3 ends at t=200. A waits for 4 cores, and gets t=1000. B waits
@@ -29,7 +30,7 @@ from kubesim._core.batch.in_order cimport (
 )
 from kubesim._core.batch.jobs cimport WAITING, size_of, unit_count, unit_of
 from kubesim._core.batch.memory cimport reallocate
-from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, ON_ROWS, NodeResources, UnitRequest, is_unequal
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, ON_ROWS, NodeResources, UnitRequest, holds, is_unequal
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.partitions cimport Partition
 from kubesim._core.batch.quota_timeline cimport account_of
@@ -43,6 +44,7 @@ import numpy as np
 include "start_bounds.pxi"
 include "rebooking.pxi"
 include "equal_units.pxi"
+include "overtakers.pxi"
 
 
 @cython.final
@@ -66,6 +68,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
     cdef public bint user_chooses_nodes
     cdef bint needs_round            # the next decision is a round
     cdef bint is_upset               # a Pod runs where or when it was not expected to, so the next pass drops all reservations
+    cdef int64_t[::1] since_ns_P     # when each unit got its present state, and so began to wait or to run
     cdef Py_ssize_t started_unit     # the last that has started as planned, or -1
     cdef int64_t first_ns            # no reservation begins before this
 
@@ -84,8 +87,10 @@ cdef class ConservativeStrategy(InOrderStrategy):
         self.timeline = kept.timeline
         self.rebooking = Rebooking(kept, needs_scheduler)
         self.needs_scheduler = needs_scheduler
+        self.since_ns_P = np.zeros(self.jobs.state_P.shape[0], np.int64)
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
+        self.since_ns_P[unit] = trace_time(self.forecast)
         self.kept.unit_changed(unit)
         return InOrderStrategy.unit_changed(self, unit)
 
@@ -207,7 +212,9 @@ cdef class ConservativeStrategy(InOrderStrategy):
 
     cdef inline bint must_preempt(self, Py_ssize_t unit) except -1:
         """Return whether a unit lacks room that it would get by evicting Pods of lower priority."""
-        return self.has_preemption and can_preempt(self, self.jobs.job_P[unit], unit) and not self.fit.can_place(unit)
+        if not self.has_preemption or not can_preempt(self, self.jobs.job_P[unit], unit) or self.fit.can_place(unit):
+            return False
+        return not would_wait_anyway(self.kept, unit, self.since_ns_P)
 
     cdef int start_before_lower(self, Reservation *reservation) except -1:
         """Return where the first unit starts now, if need be in the room that is reserved for units of lower priority; or NOWHERE."""

@@ -94,6 +94,8 @@ def draw_case(seed, always=(), never=(), queue=None):
     jobs = []
     for _ in range(rng.randint(8, 12) if "crowded" in features else rng.randint(4, 10)):
         jobs.append(draw_job(rng, features, nodes, jobs))
+    if "early end" in features:  # this is too narrow for ``CHANCES``
+        jobs = with_early_end(rng, nodes[0], jobs)
     options = {"queue": queue or rng.choice(QUEUES), "seed": seed}
     if "quotas" in features:
         options["quotas"] = draw_quotas(rng, jobs)
@@ -182,6 +184,21 @@ def draw_requests(rng, features, nodes):
     elif "independent" in features and rng.random() < 0.5:
         totals["gang"] = False
     return totals
+
+
+def with_early_end(rng, node, jobs):
+    """Put four jobs of high priority in front. After an early end, the third has room on the node, which the fourth has reserved."""
+    end = rng.choice([20, 50, 100])
+    front = [
+        {"duration": end, "time_limit": 1000, "cpu": 1, "memory_gib": node["memory_gib"] - 2},
+        {"duration": end + rng.choice([60, 120, 250]), "cpu": 2, "memory_gib": 1},
+        {"duration": rng.choice([100, 300, 500]), "cpu": node["cpu"] - 2, "memory_gib": 3},
+        {"duration": rng.choice([50, 300]), "cpu": node["cpu"] - 1, "memory_gib": 1},
+    ]
+    common = {"arrival": 0, "priority": 5, "gpu": 0, "split_over_nodes": 1, "node_selector": node["labels"]}
+    front = [{"name": f"front{number}", "owner": rng.choice(OWNERS), **common, **job} for number, job in enumerate(front)]
+    delay = rng.choice([1, end, end + 10])
+    return front + [job | {"arrival": job["arrival"] + delay, "priority": rng.choice([1, 1, 1, 5])} for job in jobs[:5]]
 
 
 def draw_quotas(rng, jobs):

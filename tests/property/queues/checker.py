@@ -113,6 +113,7 @@ class Checker:
             starts = [run for run in self._runs if run.start == now]
             self._apply(ended, starts)
             self._check_quotas(now)
+            self._check_evictions(now, starts)
             if self._is_calm(now, starts):
                 self._check_calm_instant(now, before, starts, has_end=bool(ended))
             else:
@@ -171,6 +172,17 @@ class Checker:
         for job in charged:
             if not self._history.admits(job, charged - {job}, self._history.borrowing):
                 raise Violation("quota", now, f"{job.name} runs beyond the quota of {job.owner}")
+
+    def _check_evictions(self, now, starts):
+        """No start is undone at once, unless it has come between a preemption and its preemptor's start, or owners borrow."""
+        if self._rules.suspends or self._has_deployment or self._history.borrowing or "faults" in self._options:
+            return
+        if any(run.unit.job.outlasts_estimate for run in starts):  # such a start has all units booked again
+            return
+        victims = [run for run in self._runs if not run.is_final and run.start < now and now - BACKOFF <= run.end <= now]
+        futile = next((run for run in starts if run.end == now), None)
+        if futile and not victims and now < self._first_endless_end:
+            raise Violation("futile", now, f"{futile.unit} starts, and is evicted at once")
 
     def _check_calm_instant(self, now, before, starts, has_end):
         order = order_of(self._queue, self._history, now)
@@ -265,11 +277,17 @@ class Checker:
         first = next(iter(order(self._waiting, ())), None)
         if first is None or self._history.quotas:
             return
-        if self._queue == "conservative" and self._history.fits(first, self._rooms):  # it waits for reservations, and not for runs
+        if self._queue == "conservative" and self._may_wait_for_reservations(first, now):
             return
         lower_runs = [run for run in self._running if run.unit.job.priority < first.job.priority]
         if lower_runs and self._history.fits_anyhow(first, self._rooms_without(lower_runs)):
             raise Violation("order", now, f"{first} waits for jobs of lower priority")
+
+    def _may_wait_for_reservations(self, first, now):
+        """Return whether it may be reservations, and not runs, that the first unit waits for. ``Stretch`` knows if that is so."""
+        has_peer = any(unit is not first and unit.job.priority == first.job.priority for unit in self._waiting)
+        overtakers = first.overtakers(self._running, now) if has_peer else []
+        return self._history.fits(first, self._rooms_without(overtakers))
 
     def _check_promise(self, now, order):
         """The first unit starts once the estimates of the running units allow it, unless the order changes or a fault comes between."""

@@ -60,6 +60,11 @@ class Unit:
     def is_running(self, now):
         return any(run.start <= now < run.end for run in self.runs)
 
+    def overtakers(self, runs, now):
+        """Return those of some runs that have a lower priority, and have started while the unit waited."""
+        since = max([self.job.arrival, *(run.end for run in self.runs if run.end <= now)])
+        return [run for run in runs if run.unit.job.priority < self.job.priority and run.start >= since]
+
     def progress(self, until):
         """With suspension, return the time that the unit has worked, and what it still owes of its restart costs."""
         worked = owed = 0

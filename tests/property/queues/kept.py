@@ -4,7 +4,7 @@
 2. After an end, each unit in turn is taken out and booked again. It keeps its reservation unless it gets an earlier one.
 3. A unit that is due starts on its reserved nodes.
 4. If a unit gets ahead of others, those are booked again. All are if a run outlasts its estimate. The first unit gets ahead of those of
-   lower priority if only their reservations keep it from starting.
+   lower priority if only their reservations keep it from starting. It evicts those that have overtaken it if it then delays no other.
 5. If user code places the Pods, a unit that is due may take any nodes that leave the other reservations in place.
 
 So no unit starts later than its first reservation, unless rule 4 applies. The results do not show which nodes were reserved. This searches
@@ -22,6 +22,7 @@ from tests.property.queues.bookings import (
     has_nodes,
     has_quota,
     is_sure_to_fit_now,
+    rooms_at,
     rooms_during,
 )
 from tests.property.queues.history import NEVER, Violation
@@ -102,6 +103,8 @@ class Stretch:
             return self._fail(state, "late", f"{unit} does not start as it was reserved")
         if lower and self._can_start(not_lower, unit):
             return self._fail(state, "order", f"{unit} waits for reservations of lower priority")
+        if not state.is_blocked and self._must_evict(not_lower, unit):
+            return self._fail(state, "order", f"{unit} waits for runs of lower priority that have overtaken it")
         if self._history.admits(unit.job, charged_at(state.runs, instant.now), self._history.borrowing):
             state = state._replace(is_blocked=True)
         return self._move(state, unit, others) if may_move else self._go_on(state)
@@ -111,6 +114,16 @@ class Stretch:
         bookings = self._bookings(state)
         has_its_quota = has_quota(self._history, bookings, unit, now, now + unit.job.estimate)
         return has_its_quota and is_sure_to_fit_now(self._history, bookings, unit, now)
+
+    def _must_evict(self, state, unit):
+        """Return whether a unit lacks room, but could run around the reservations without the units that have overtaken it."""
+        history = self._history
+        instant = self._instants[state.index]
+        overtakers = {run.unit for run in unit.overtakers(instant.running, instant.now)}
+        if not overtakers or history.quotas or history.fits(unit, rooms_at(history, state.runs, instant.now)):
+            return False
+        bookings = [booking for booking in self._bookings(state) if booking.unit not in overtakers]
+        return history.fits_anyhow(unit, rooms_during(history, bookings, instant.now, instant.now + unit.job.estimate))
 
     def _next_turn(self, state, instant):
         """Return the state without the next unit, and that unit. With borrowing, the jobs within their own quota come first."""
