@@ -122,9 +122,12 @@ class Caller:
             calls.append((pod.request("cpu"), nodes.free("cpu").tolist()))
             return (nodes.free("cpu") + 1000 * len(calls)) % 3000
 
+        kept = {}
+
         def rank(jobs, now):
             keys = self.rank(jobs, now)
-            calls.append((now, jobs.name.tolist(), np.array(keys).tolist()))
+            first = kept.setdefault("jobs", jobs)  # the argument of the first call must stay current, and so must its state
+            calls.append((now, jobs.name.tolist(), np.array(keys).tolist(), first.elapsed.tolist(), first.state is jobs.state))
             return keys
 
         options = self.options | ({"score": score} if self.has_score else {})

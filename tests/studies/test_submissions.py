@@ -230,6 +230,19 @@ def test_the_extra_columns_of_the_given_jobs_stay_and_are_empty_for_later_ones()
     assert "weight" not in ignored
 
 
+def test_what_a_rank_function_keeps_stays_current_in_a_new_loop():
+    calls = []
+    run = start(queue=kubesim.BatchQueue(rank=lambda jobs, now: calls.append(jobs) or jobs.arrival))
+    run.submit(duration=10, cpu=1)
+    run.advance(5)
+    run.submit(duration=20, cpu=1, instances=2, gang=True)  # the first gang needs a new loop
+    ends_of(run)
+    first, *_, last = calls
+    assert first.state is last.state
+    assert first.state.ended.index.tolist() == [0, 1]
+    assert first.ended.tolist() == [10]
+
+
 def test_the_calls_of_a_rank_function_after_a_job_of_no_duration_depend_on_no_later_job():
     def first_calls(play, rows):
         calls = []

@@ -34,6 +34,7 @@ cdef class RankLog:
     cdef list holdings_sets        # the distinct sets of holdings that calls have read
     cdef int32_t[::1] successor_J  # indexed by job + 1, so that NO_JOB has an item too
     cdef bint is_entry_open        # whether the last entry still lacks its links, which are known once the queue has sorted
+    cdef object state              # the ``QueueState`` that the function gets in all loops, since it may keep that
 
     # These belong to the current loop:
     cdef object function
@@ -44,13 +45,16 @@ cdef class RankLog:
         self.entries = array("i")
         self.holdings_sets = []
 
-    def take_over(self, Strategy strategy not None, set holdings_read not None):
-        """Replace a new loop's rank function, and rewind the log. Its ``QueueState`` adds what a call reads to ``holdings_read``."""
+    def take_over(self, Strategy strategy not None, state not None):
+        """Replace a new loop's rank function, and rewind the log. ``state`` is that loop's ``QueueState``."""
         self.close_entry()
         self.order = strategy.order
         self.function = self.order.ranking.function
         self.order.ranking.function = self
-        self.holdings_read = holdings_read
+        self.holdings_read = state._holdings_read
+        if self.state is None:
+            self.state = state
+        self.state.__dict__ = state.__dict__  # it shows the new loop from now on
         self.successor_J = np.full(self.order.is_member_J.shape[0] + 1, NO_JOB, np.int32)
         self.position = 0
 
@@ -63,6 +67,7 @@ cdef class RankLog:
         self.close_entry()
         if self.position < len(self.entries):
             return self.repeat_entry()
+        jobs.state = self.state
         keys = self.function(jobs, now)
         if self.holdings_read not in self.holdings_sets:
             self.holdings_sets.append(self.holdings_read.copy())

@@ -45,12 +45,10 @@ class QueuedJobs:
         state (QueueState): The other jobs and the nodes.
     """
 
-    __slots__ = ("_columns", "_states", "index", "state")
+    __slots__ = ("index", "state")
 
     def __init__(self, state: "QueueState", index: Ints) -> None:
-        self._columns = state._columns  # what is fixed about each job of the trace
-        self._states = state._jobs  # what changes, such as how long each has run
-        self.state = state
+        self.state = state  # all values are read through it, since a run that takes jobs replaces its parts
         self.index = index  # the caller has made it read-only, since compiled code indexes with it
 
     def __len__(self) -> int:
@@ -63,39 +61,39 @@ class QueuedJobs:
         if not isinstance(header, str):
             raise TypeError(f"the column is {header!r}; expected a header. The jobs are columns, such as jobs.duration, and not rows")
         # jobs["duration"] means jobs.duration, unless the file has an extra column of that name.
-        if isinstance(getattr(QueuedJobs, header, None), property) and header not in self._columns.trace.other_columns:
+        if isinstance(getattr(QueuedJobs, header, None), property) and header not in self.state._columns.trace.other_columns:
             return np.asarray(getattr(self, header))
-        return self._columns.extra_column_J(header)[self.index]
+        return self.state._columns.extra_column_J(header)[self.index]
 
     @property
     def name(self) -> NDArray[np.object_]:
         """Each job's name."""
-        return self._columns.strings_J["name"][self.index]
+        return self.state._columns.strings_J["name"][self.index]
 
     @property
     def owner(self) -> NDArray[np.object_]:
         """The user or team that owns each job, or an empty string."""
-        return self._columns.strings_J["owner"][self.index]
+        return self.state._columns.strings_J["owner"][self.index]
 
     @property
     def arrival(self) -> Floats:
         """When each job arrived, in seconds since the start of the trace."""
-        return self._columns.arrival_J[self.index]
+        return self.state._columns.arrival_J[self.index]
 
     @property
     def duration(self) -> Floats:
         """Each job's total run time; infinite if it never ends."""
-        return self._columns.duration_J[self.index]
+        return self.state._columns.duration_J[self.index]
 
     @property
     def time_limit(self) -> Floats:
         """Each job's time limit; infinite if it has none."""
-        return self._columns.time_limit_J[self.index]
+        return self.state._columns.time_limit_J[self.index]
 
     @property
     def estimate(self) -> Floats:
         """The run time that backfilling assumes: each job's time limit, or its duration if it has no limit."""
-        return self._columns.estimate_J[self.index]
+        return self.state._columns.estimate_J[self.index]
 
     @property
     def remaining(self) -> Floats:
@@ -103,7 +101,7 @@ class QueuedJobs:
 
         If a job's Pods start independently rather than as a gang, this is the mean over its Pods.
         """
-        return self._states.seconds(self.index, REMAINING)
+        return self.state._jobs.seconds(self.index, REMAINING)
 
     @property
     def elapsed(self) -> Floats:
@@ -112,12 +110,12 @@ class QueuedJobs:
         If the replay begins in the middle of the trace (``warm_start``), the time that the job ran before then is included, and so is
         time whose work was lost. The time spent on resuming after a suspension is not.
         """
-        return self._states.seconds(self.index, ELAPSED)
+        return self.state._jobs.seconds(self.index, ELAPSED)
 
     @property
     def started(self) -> Floats:
         """When each job first started; NaN if it has not."""
-        started = self._states.seconds(self.index, STARTED)
+        started = self.state._jobs.seconds(self.index, STARTED)
         if np.count_nonzero(np.isnan(started)):  # the times of earlier starts, such as those of the ended jobs, are final
             self.state._holdings_read.add(START_TIMES)
         return started
@@ -125,7 +123,7 @@ class QueuedJobs:
     @property
     def ended(self) -> Floats:
         """When each job ended; NaN if it has not."""
-        return self._states.seconds(self.index, ENDED)
+        return self.state._jobs.seconds(self.index, ENDED)
 
     @property
     def running(self) -> Bools:
@@ -134,25 +132,25 @@ class QueuedJobs:
         The jobs to sort include a running one only if the queue suspends jobs, or if some of its Pods still wait.
         """
         self.state._holdings_read.add(RUNNING)
-        return self._states.running(self.index)
+        return self.state._jobs.running(self.index)
 
     @property
     def pods(self) -> Ints:
         """Each job's number of Pods."""
-        return np.asarray(self._columns.trace.size_J[self.index])
+        return np.asarray(self.state._columns.trace.size_J[self.index])
 
     @property
     def priority(self) -> Ints:
         """The priority of each job's Pods."""
-        return np.asarray(self._columns.priority_J[self.index])
+        return np.asarray(self.state._columns.priority_J[self.index])
 
     def request(self, resource: str) -> NDArray[Any]:
         """Return each job's total request: millicores of "cpu", bytes of "memory", whole and fractional GPUs for "gpu", or a count."""
-        return self._columns.requests_J[resource][self.index]
+        return self.state._columns.requests_J[resource][self.index]
 
     def usage(self, resource: str) -> Floats:
         """Return each job's request times the seconds that it has run in this replay, including costs and lost work."""
-        return np.asarray(self.request(resource) * self._states.seconds(self.index, RUN_TIME))
+        return np.asarray(self.request(resource) * self.state._jobs.seconds(self.index, RUN_TIME))
 
     def owner_usage(self, resource: str, half_life: Duration | None = None) -> Floats:
         """Return, for each job, the sum of ``usage`` over all jobs of its owner, whether they wait, run or have ended.
@@ -191,8 +189,8 @@ class QueueState:
     def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, nodes: QueueNodes) -> None:
         self._player = player
         self._trace = player.trace
-        self._columns = columns
-        self._jobs = jobs
+        self._columns = columns  # what is fixed about each job of the trace
+        self._jobs = jobs  # what changes, such as how long each has run
         self._nodes = nodes
         is_elastic = player.trace.inelastic is not None  # the original trace is kept only if an allocator may resize the jobs
         self._charges = ChargeLog()  # the dispatcher fills it if user code can read this state

@@ -216,7 +216,7 @@ class OpenRun(OpenLoop):
             self._spare_templates = SpareTemplates(run.player, queue.nodes.capacity if queue else None)
         if queue and queue.strategy and self._loops.has_rank_function:
             self._rank_log = self._rank_log or RankLog()
-            self._rank_log.take_over(queue.strategy, queue.state._holdings_read)
+            self._rank_log.take_over(queue.strategy, queue.state)
         self.begin(self.player, None if self._loops.config.score is None else self._score_choices)
 
     def _complete_trace(self, trace: OpenTrace) -> None:
