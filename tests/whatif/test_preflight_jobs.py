@@ -81,6 +81,9 @@ def test_an_upgrade_is_blocked_if_the_cluster_without_load_refuses_evictions(tas
 @pytest.mark.parametrize(
     ("workload", "blocks", "is_brief"),
     [
+        (task(ttlSecondsAfterFinished=86_400), True, False),
+        (task(ttlSecondsAfterFinished=60), False, True),
+        (task(ttlSecondsAfterFinished=400), False, True),
         (cron_job(), True, False),
         (cron_job(template=task(ttlSecondsAfterFinished=60)), False, True),
         (hook("pre-install"), True, False),

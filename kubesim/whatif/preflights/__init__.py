@@ -42,7 +42,7 @@ from kubesim.whatif.pods import kind_of
 from kubesim.whatif.preflights import remedies
 from kubesim.whatif.preflights.advice import SINGLE_REPLICA_KINDS, UPGRADE, Advice, advise, is_accepted_by, is_minor, merged, note_values
 from kubesim.whatif.preflights.installation import Installation
-from kubesim.whatif.preflights.job_pods import job_pods
+from kubesim.whatif.preflights.job_pods import delete_expiring_jobs, job_pods
 from kubesim.whatif.preflights.minimums import above_minimum, only_at_minimum, scale_down
 from kubesim.whatif.preflights.rehearsal import Premises, Rehearsal
 from kubesim.whatif.preflights.roomy import nodes_for_rollouts
@@ -190,6 +190,7 @@ def preflight(
         caveats = DisruptionCaveats(cluster, names)
         job_objects = [job for name, job in (cron_jobs | installation.jobs).items() if name not in installation.dropped]
         jobs = job_pods(cluster, job_objects, timeout_ns)
+        delete_expiring_jobs(cluster, timeout_ns)
         claim_warnings = shared_claim_warnings(cluster, job_objects)
         premises = Premises(installation.packed, jobs, installation.minimums)
         steps = _Steps(names, rolling, timeout_ns, trust, installation.webhooks, premises, failing_images(cluster))
