@@ -49,6 +49,10 @@ def test_an_algorithm_gives_the_result_of_a_plain_loop(kind, seed):
     check_and_shrink(kind.draw(random.Random(seed)))
 
 
+def test_a_pod_starts_on_its_reserved_node_before_a_reservation_that_only_a_trial_can_check():
+    check_and_shrink(CrowdedQueues.draw(random.Random(833699810)))
+
+
 @pytest.mark.parametrize("key", HOLDING_KEYS)
 @for_seeds(3)
 def test_each_holding_alone_makes_a_rank_see_each_start(key, seed):

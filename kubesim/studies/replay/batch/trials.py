@@ -62,8 +62,7 @@ class SchedulerTrials:
         ``packed_rows`` are as in ``earliest``, for the blocked unit.
         """
         infos = self._parsed_pods(unit)
-        if not foretells_nodes(self._engine, infos):
-            assert not isinstance(limits, list)  # only a gang gets a row for each Pod
+        if not isinstance(limits, list) and not foretells_nodes(self._engine, infos):  # a list has each Pod's node already
             rows = self._harmless_rows(unit, limits, blocked_unit, packed_rows, ending_pods)
             limits[:] = 0
             limits[rows] = 1
