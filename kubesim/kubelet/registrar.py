@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kubesim.api.errors import ApiError
+from kubesim.api.patch.merge import apply_merge_patch
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
 from kubesim.client.contract import LazyLeaseHandle
@@ -61,7 +62,10 @@ class Registrar:
         agent = self._agent
         agent.kernel.cancel(self._retry_timer)
         self._is_repeated = True
-        node = agent.node = {**agent.node, "status": agent.status.renewed()}
+        stored_images = agent.node["status"].get("images")
+        node = {**agent.node, "status": agent.status.renewed()}
+        # The kubelet remembers the stored images. Otherwise it would take them for a client's change when it reads the Node.
+        agent.node = apply_merge_patch(node, {"status": {"images": stored_images}})
         if self._first_node is not None:  # the informer may have shown a Node without the kubelet's labels and Pod CIDR
             node = {**with_labels_and_taints_of(node, self._first_node), "status": node["status"]}
         self._send(node, is_stored=False)

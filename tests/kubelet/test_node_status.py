@@ -120,6 +120,19 @@ def test_a_slow_pull_is_reported_although_the_list_is_full():
     assert scene.image_sizes() == [10_000]
 
 
+def test_an_image_that_displaces_another_while_the_kubelet_is_away_is_reported():
+    scene = Scene(node_status_images_max=1)
+    scene.pull("small")
+    scene.pull("slow")
+    scene.run(50)
+    scene.kubelets.disconnect("node-0")
+    scene.run(100)
+    assert scene.image_sizes() == [1]
+    scene.kubelets.reconnect("node-0")
+    assert scene.converge()
+    assert scene.image_sizes() == [10_000]
+
+
 def test_images_are_left_out_if_they_are_not_to_be_reported():
     scene = Scene(report_images=False)
     scene.pull("small")
