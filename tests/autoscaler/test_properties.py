@@ -5,7 +5,7 @@ import random
 from collections import Counter
 
 import pytest
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 import kubesim
@@ -17,9 +17,10 @@ from tests.snapshot.objects import budget, daemon_set, deployment
 pytestmark = pytest.mark.slow
 
 PROTECTIONS = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false", "karpenter.sh/do-not-disrupt": "true"}
-CLOSING = {"ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"}
+DISRUPTED = "karpenter.sh/disrupted"
+CLOSING = {"ToBeDeletedByClusterAutoscaler", DISRUPTED}
 SEEDS = st.integers(0, 2**32)
-FEW = settings(max_examples=settings.default.max_examples // 10, phases=[Phase.generate])  # a seed does not shrink
+FEW = settings(max_examples=settings.default.max_examples // 10, phases=[Phase.explicit, Phase.generate])  # a seed does not shrink
 
 
 def random_workload(rng, name):
@@ -34,6 +35,10 @@ def random_workload(rng, name):
         {"annotations": PROTECTIONS},
     ]
     return deployment(name, rng.randint(1, 6), cpu=rng.choice(["200m", "700m", "1500m", "3"]), **rng.choice(rules))
+
+
+def taint_keys(node):
+    return {taint["key"] for taint in node["spec"].get("taints", ())}
 
 
 class Invariants:
@@ -52,9 +57,11 @@ class Invariants:
 
     def node_written(self, name, node):
         self.nodes = {key: each for key, each in {**self.nodes, name: node}.items() if each}
-        assert sum(int(each["status"]["allocatable"]["cpu"]) for each in self.nodes.values()) <= self.cores_max
+        # As upstream, Karpenter's limits leave out the nodes that it is replacing.
+        counted = [each for each in self.nodes.values() if DISRUPTED not in taint_keys(each)]
+        assert sum(int(each["status"]["allocatable"]["cpu"]) for each in counted) <= self.cores_max
         assert max(Counter(labels_of(each)["kubesim.dev/pool"] for each in self.nodes.values()).values(), default=0) <= self.node_count_max
-        closing = {key for key, each in self.nodes.items() if CLOSING & {taint["key"] for taint in each["spec"].get("taints", ())}}
+        closing = {key for key, each in self.nodes.items() if CLOSING & taint_keys(each)}
         assert closing <= self.closing or len(closing) <= self.closing_max(len(self.nodes))
         self.closing = closing
 
@@ -71,6 +78,7 @@ class Invariants:
 @pytest.mark.parametrize("autoscaler", BOTH)
 @FEW
 @given(seed=SEEDS, is_limited=st.booleans())
+@example(seed=15685, is_limited=True)  # Karpenter launches a replacement at its limit
 def test_limits_and_protections_hold_and_the_nodes_become_steady(autoscaler, seed, is_limited):
     rng = random.Random(seed)
     cores_max, node_count_max = (rng.choice([10, 20]), rng.choice([2, 3])) if is_limited else (1000, 100)
