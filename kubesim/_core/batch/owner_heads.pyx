@@ -72,6 +72,8 @@ cdef class OwnerHeads(QuotaGuard):
             find_head(self, line, order)
             if line.reserver.value != line.head:  # the jobs behind the head may have a new order
                 line.version = 0
+            elif line.count:  # the reservation holds, but the head may have a new position
+                line.reserver = line.heap[0]
         return 0
 
     cdef bint is_head(self, Py_ssize_t job) noexcept:

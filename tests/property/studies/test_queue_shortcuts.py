@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import numpy as np
 import pytest
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 import kubesim
@@ -82,8 +82,9 @@ def one_partition(player, sample_jobs):
 
 
 @pytest.mark.parametrize("name", QUEUES)
-@settings(phases=[Phase.generate], max_examples=settings().max_examples // 4)  # a smaller seed is no simpler
+@settings(phases=[Phase.explicit, Phase.generate], max_examples=settings().max_examples // 4)  # a smaller seed is no simpler
 @given(seed=st.integers(0, 2**32))
+@example(seed=121164)  # with backfilling, an owner's head moves up in the queue while it reserves its quota
 def test_a_queue_on_pools_gives_the_results_of_one_without_shortcuts(name, seed):
     rng = np.random.default_rng(seed)
     pool_count = rng.integers(1, 6)
