@@ -24,6 +24,7 @@ from tests.property.controllers.test_planted_bugs import plant
 from tests.property.seeded import for_seeds
 
 ATTEMPT_COUNT = 8
+PLANTED_SEED_COUNT = 30  # fixed seeds, since a few drawn ones may all miss a bug
 PAUSES = ("0s", "2ms", "20ms", "1s", "1s", "15s")
 
 
@@ -94,4 +95,5 @@ def test_granted_evictions_keep_the_budget_while_caches_lag(seed):
 def test_an_eviction_that_is_not_counted_is_noticed(monkeypatch, bug):
     plant(monkeypatch, *bug)
     with pytest.raises(AssertionError, match="an eviction leaves fewer"):
-        test_granted_evictions_keep_the_budget_while_caches_lag()
+        for seed in range(PLANTED_SEED_COUNT):
+            check_evictions(seed)
