@@ -54,6 +54,7 @@ nav:
   - guides/scores.md
   - guides/batch-queues.md
   - guides/policies.md
+  - guides/submissions.md
   - guides/episodes.md
   - guides/studies.md
   - guides/real-schedulers.md

@@ -40,7 +40,7 @@ def waiting_reward(replay: SteppedReplay, waited_seconds: float) -> float:
 
 
 class SchedulingEnv(gymnasium.Env[Observation, Any]):
-    """One step chooses the node of one Pod, or the job that starts next. docs/guides/policies.md lists actions and observations.
+    """One step chooses the node of one Pod, or the job that starts next. docs/guides/episodes.md lists actions and observations.
 
     An action that the action mask forbids sets ``info["invalid_action"]``, and a default is used instead: the scheduler chooses the node,
     or the first feasible job starts. The ``info`` of the last step has the run's ``metrics``. An episode counts as truncated if the time

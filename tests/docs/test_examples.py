@@ -5,6 +5,8 @@ from runpy import run_path
 
 import pytest
 
+import kubesim
+
 pytestmark = pytest.mark.filterwarnings("error::kubesim.InputWarning")  # a correct program is quiet
 NEED_A_TRACE = {"openb.py"}
 SMALLER = {
@@ -31,3 +33,12 @@ def test_the_best_checkpoint_interval_is_that_of_young_and_daly():
     best, daly, ratios = run_path(str(EXAMPLES[0].with_name("checkpoints.py")), run_name="example")["main"]()
     assert best == pytest.approx(daly, rel=0.05)
     assert ratios == pytest.approx(1, rel=0.01)
+
+
+def test_a_simpy_process_resumes_when_its_job_ends():
+    example = run_path(str(EXAMPLES[0].with_name("simpy_model.py")), run_name="example")
+    run, end_times = example["main"]()
+    assert len(end_times) == 2000
+    assert end_times == pytest.approx({number: run.job(number)["ended"] for number in end_times}, rel=0, abs=1e-6)
+    assert run.results().metrics["job_wait_mean_seconds"] > 10  # so the users' jobs meet
+    assert run.results().jobs == kubesim.replay(run.trace, example["NODES"], queue=example["QUEUE"]).jobs
