@@ -8,6 +8,7 @@ extra_css: [extra.css]
 extra_javascript: [tables.js]
 use_directory_urls: false  # so that site/index.html opens without a server; search needs `mkdocs serve`
 exclude_docs: "*.dot"
+hooks: [tools/manual_hook.py]
 strict: true
 validation: {omitted_files: warn, anchors: warn}
 markdown_extensions:

@@ -36,14 +36,19 @@ def pages_of(site):
     return sorted(page for page in site.rglob("*.html") if page.name != "404.html")
 
 
+def has_every_page(site):
+    """The site also has the READMEs that the manual links, under ``code/``."""
+    return sum(not page.is_relative_to(site / "code") for page in pages_of(site)) == PAGE_COUNT
+
+
 def is_up_to_date(site):
     """Whether the site has every page, and each is newer than the manual's sources and the code whose docstrings it shows."""
-    pages = pages_of(site)
-    if len(pages) != PAGE_COUNT:
+    if not has_every_page(site):
         return False
     code = [path for path in ROOT.glob("kubesim/**/*") if path.suffix in (".py", ".pyi", ".so")]
-    sources = [ROOT / "mkdocs.yml", *ROOT.glob("docs/**/*"), *code]
-    return min(page.stat().st_mtime for page in pages) > max(source.stat().st_mtime for source in sources)
+    readmes = [path for folder in ("kubesim", "tests", "bench", "examples") for path in ROOT.glob(f"{folder}/**/README.md")]
+    sources = [ROOT / "mkdocs.yml", ROOT / "tools/manual_hook.py", *ROOT.glob("docs/**/*"), *readmes, *code]
+    return min(page.stat().st_mtime for page in pages_of(site)) > max(source.stat().st_mtime for source in sources)
 
 
 def built_site(folder):
@@ -57,15 +62,15 @@ def built_site(folder):
 def test_no_page_is_wider_than_its_window(tmp_path):
     pytest.importorskip("material", reason="the extra `docs` is not installed")
     with chromium(tmp_path / "profile") as browser:
-        pages = pages_of(built_site(tmp_path / "site"))
-        assert len(pages) == PAGE_COUNT
+        site = built_site(tmp_path / "site")
+        assert has_every_page(site)
         problems = {}
-        for page in pages:
+        for page in pages_of(site):
             browser.get(page.as_uri())
             for width in (1280, 400):
                 screen = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
                 browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
                 assert browser.execute_script("return innerWidth") == width
                 if found := browser.execute_script(TOO_WIDE) + browser.execute_script(SPLIT_WORDS):
-                    problems[page.name, width] = found
+                    problems[str(page.relative_to(site)), width] = found
     assert problems == {}

@@ -36,6 +36,12 @@ def test_the_index_links_every_page_of_the_manual():
     assert set(ROOT.glob("docs/**/*.md")) - linked == {index}
 
 
+def test_the_manual_links_each_readme_that_it_names():
+    """Only a linked one is built into the site."""
+    manual = {page: text for page, text in PAGES.items() if page.is_relative_to(ROOT / "docs")}
+    assert [page.name for page, text in manual.items() if "README" in re.sub(r"\]\([^)]*\)", "", text)] == []
+
+
 def test_named_classes_and_functions_exist():
     for _, (path, name) in mentions(r"`((?!examples)\w+/[\w/]+\.pyx?):([\w.]+)`"):
         source = (ROOT / "kubesim" / path).read_text()
