@@ -111,8 +111,10 @@ def completion(shell: str) -> None:
     """Print the script that completes commands, options and files in a shell.
 
     \b
-    Example:
-      eval "$(kubesim completion bash)"
+    Examples, for your shell's start-up file:
+      eval "$(kubesim completion bash)"    # bash 4.4 or newer
+      eval "$(kubesim completion zsh)"
+      kubesim completion fish | source
     """
     from click.shell_completion import shell_complete
 
