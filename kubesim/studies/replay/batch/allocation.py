@@ -107,8 +107,7 @@ class Allocator(NamedTuple):
             suspend the job, a ``Hold``, ``"reject"`` to end it, or None for no change. A ``SteppedReplay`` with
             ``decisions="allocation"`` needs no function.
         interval: The length of a round, such as ``"60s"``. Arrivals, ends and changes of the nodes cause decisions too.
-        resume_cost: A duration for the ``restart_cost`` of the replay, which a job also pays when its size or its nodes change.
-        start_cost: The time that a job loses at its first start.
+        start_cost: The time that a job loses at its first start. When its size or its nodes change, it loses the replay's ``restart_cost``.
         max_pods: The size to which any job may grow. A job may always have as many Pods as in the trace.
 
     Examples:
@@ -116,7 +115,7 @@ class Allocator(NamedTuple):
         >>> def equal_shares(decision):
         ...     return [8 // len(decision.jobs)] * len(decision.jobs)
         >>> jobs = [{"arrival": 0, "duration": 400, "cpu": 1}, {"arrival": 0, "duration": 800, "cpu": 1}]
-        >>> kubesim.replay(jobs, nodes=1, queue=Allocator(equal_shares, resume_cost="5s", max_pods=8)).jobs["ended"]
+        >>> kubesim.replay(jobs, nodes=1, queue=Allocator(equal_shares, max_pods=8), restart_cost="5s").jobs["ended"]
         [100.0, 155.0]
     """
 

@@ -41,15 +41,14 @@ class BatchQueue(NamedTuple):
         blocking: Whether a job that does not fit blocks the later ones. It has no effect with ``backfill``.
         interval: Start jobs only at multiples of this time, such as ``"60s"``. By default, jobs can start at each arrival and completion.
         suspend: Rank the running jobs too. A running job that is displaced by higher-ranked ones is suspended, and keeps its progress.
-        resume_cost: The time that a job loses after each suspension or other interruption, such as ``"40s"``. It sets the ``restart_cost``
-            of the replay, and needs ``suspend``.
+            It loses the ``restart_cost`` of the replay.
         weights: For ``"drf"`` and ``"fairshare"``, the number by which each owner's share is divided. ``"*"`` stands for the other owners,
             whose weight is otherwise 1.
         half_life: For ``"fairshare"``, the age at which usage counts half. With None, it never decays.
 
     Examples:
         >>> wfp3 = BatchQueue(rank=lambda jobs, now: -jobs.request("cpu") * ((now - jobs.arrival) / jobs.duration) ** 3, backfill=True)
-        >>> srtf = BatchQueue(rank="srtf", blocking=False, suspend=True, resume_cost="40s")
+        >>> srtf = BatchQueue(rank="srtf", blocking=False, suspend=True)
         >>> teams = BatchQueue(rank="fairshare", backfill=True, weights={"vision": 3}, half_life="1d")
     """
 
