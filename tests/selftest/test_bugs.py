@@ -41,4 +41,4 @@ def test_every_rule_has_a_line_in_the_manual() -> None:
     page = (root / "docs/reference/rules.md").read_text() + (root / "kubesim/testing/invariants/README.md").read_text()
     named = [*NAMES.items(), *(each for each in vars(rules).values() if isinstance(each, rules.Rule))]
     missing = [name for code, name in named if f"| `{name}` | {code} |" not in page]
-    assert not missing, f"give each of {missing} a row in docs/reference/rules.md or in the README that it links, with its name and its code"
+    assert not missing, f"give each of {missing} a row in docs/reference/rules.md or in the README that it links, with name and code"
