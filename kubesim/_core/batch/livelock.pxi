@@ -13,7 +13,7 @@ cdef class LivelockGuard:
     cdef JobFeed player
     cdef Jobs jobs
     cdef NodeResources resources
-    cdef bint is_polled
+    cdef bint is_polled, has_faults
     cdef bint decides_unprompted       # with an interval or an allocator, decisions recur although no job arrives or ends
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
     cdef bint has_suspended            # the current decision has suspended a unit
@@ -25,6 +25,7 @@ cdef class LivelockGuard:
         self.jobs = strategy.jobs
         self.resources = strategy.resources
         self.is_polled = is_polled
+        self.has_faults = player.faults is not None
         self.decides_unprompted = interval_ns != 0 or strategy.allocates
 
     cdef inline int note_change(self) except -1:
@@ -68,8 +69,9 @@ cdef class LivelockGuard:
         """
         cdef Py_ssize_t row
         cdef Progress progress = self.jobs.progress
-        # A timer is set for the next end of a unit, unless all are stuck. A polled queue runs in the array loop, where none can be stuck.
-        if self.is_polled or progress.exits.handle:
+        # A timer is set for the next end of a unit, unless all are stuck. A polled queue runs in the array loop, which has its own timers.
+        # There only a fault can keep a unit from working.
+        if progress.exits.handle or (self.is_polled and (progress.ending_count or not self.has_faults)):
             self.end_idle_intervals()
             return False
         if not progress.ending_count and all([self.resources.is_closed(row) for row in range(self.resources.row_count)]):
