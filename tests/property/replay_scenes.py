@@ -12,7 +12,8 @@ from tests.scheduler import random_clusters
 GPU = "nvidia.com/gpu"
 RACK_COUNT = 70
 # What a scene is sure to have. It draws the other features that the array loop plays beside that one.
-THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large", "backlog", "faults")
+THEMES = ("plain", "priorities", "shares", "gangs", "queue", "progress", "choices", "fifo", "large", "backlog", "faults", "outages")
+FAULT_THEMES = ("faults", "outages")  # the second has gangs, a batch queue or quotas too
 FAULTS = ("fail-node", "fail-node", "fail-node", "shutdown-node", "flap-node", "cordon-node", "drain-node", "random-failures")
 QUEUES = (
     "fifo",
@@ -76,13 +77,13 @@ class Draws:
         if theme == "backlog":  # a long batch queue, whose jobs overtake each other
             self.node_count = int(self.one_of([5, 9, 12]))
             self.job_count = 10 * self.node_count
-        self.has_gangs = theme == "gangs" or (theme in ("queue", "progress") and self.chance(0.5))
+        self.has_gangs = theme == "gangs" or (theme in ("queue", "progress", "outages") and self.chance(0.5))
         is_plain = theme in ("plain", "fifo")
         self.has_priorities = not self.has_gangs and (theme == "priorities" or (not is_plain and self.chance(0.4)))
         self.has_shares = not self.has_gangs and (theme == "shares" or (not is_plain and self.chance(0.3)))
         self.has_gpus = self.has_shares or self.chance(0.3)
         self.mean_seconds = self.one_of([0.004, 0.004, 1, 30, 900])
-        if theme == "faults":  # a failed node is tainted after a minute, and loses its Pods five minutes later
+        if theme in FAULT_THEMES:  # a failed node is tainted after a minute, and loses its Pods five minutes later
             self.mean_seconds = self.one_of([1, 30, 900, 900])
         self.cores_N = np.resize([8, 16, 32] if self.chance(0.5) else [16], self.node_count)
         if theme == "large" and self.chance(0.5):  # so that those jobs fill the nodes
@@ -107,13 +108,13 @@ class Draws:
             jobs["gpu"] = self.extras.choice([0.3, 0.6, 0.7, 0.7, 1, 2], count)
             jobs["cpu_milli"] = jobs["cpu_milli"] // 4
             jobs["memory_mib"] = jobs["memory_mib"] // 4
-        if self.has_extra(0.1) and self.theme != "faults":  # more masks than the 63 classes. No node has the label "spare"
+        if self.has_extra(0.1) and self.theme not in FAULT_THEMES:  # more masks than the 63 classes. No node has the label "spare"
             racks = self.extras.integers(0, min(self.node_count, RACK_COUNT), count)
             selectors = [f"rack=r{rack}" if job % 4 else f"spare=s{job}" for job, rack in enumerate(racks)]
             jobs["node_selector"] = np.where(self.extras.random(count) < 0.7, selectors, "").tolist()
         if self.has_extra(0.2):
             self.add_dependencies(jobs)
-        if self.theme != "progress" and self.has_extra(0.2):
+        if self.theme != "progress" and self.has_extra(0.2) and "restart_cost" not in options:
             costs = {"checkpoint": 0.25, "checkpoint_cost": 0.0625, "restart_cost": 0.125}
             for names in (["checkpoint", "checkpoint_cost"], ["restart_cost"]):
                 if self.has_extra(0.7):
@@ -263,19 +264,23 @@ class Draws:
 
     def options(self, jobs):
         options = {}
-        if self.theme == "queue":
+        # The theme whose queue the scene has.
+        theme = (
+            self.one_of(["queue", "queue", "progress", "gangs" if self.has_gangs else "fifo"]) if self.theme == "outages" else self.theme
+        )
+        if theme == "queue":
             options["queue"] = self.one_of(QUEUES)
-        elif self.theme == "backlog":
+        elif theme == "backlog":
             options["queue"] = self.one_of(["srtf", "srtf", "backfill"])
-        elif self.theme == "fifo":
+        elif theme == "fifo":
             options["queue"] = "fifo"
-        elif self.theme == "progress":
+        elif theme == "progress":
             options = self.progress_options(jobs)
         elif self.chance(0.2):
             options["watch_latency"] = "0s"
-        if self.theme == "faults":
+        if self.theme in FAULT_THEMES:
             options["faults"] = [self.fault(jobs["arrival"]) for _ in range(self.one_of([1, 3, 6]))]
-        elif self.theme != "choices" and self.chance(0.1):
+        if self.theme not in ("faults", "choices") and self.chance(0.1):
             options["quotas"], options["borrowing"] = {"*": {"cpu": int(self.cores_N.sum()) // 2 + 8}}, self.chance(0.5)
             jobs["owner"] = self.each_of(["a", "b", "c"]).tolist()
         if self.chance(0.3):
@@ -340,6 +345,6 @@ def draw_scene(seed, theme):
         enlarge_first_pods_of_gangs(trace, rng)
     if rng.random() < 0.25:
         add_a_byte_to_some_jobs(trace, rng)
-    if theme == "faults" and rng.random() < 0.3:
+    if theme in FAULT_THEMES and rng.random() < 0.3:
         tolerate_some_taints(trace, rng)
     return Scene(trace, nodes, options)

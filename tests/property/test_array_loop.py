@@ -25,7 +25,7 @@ EXAMPLES_PER_THEME = 25
 # The general loop takes seconds for a large scene of these themes, so the short suite has only their small scenes.
 COSTLY_THEMES = ("gangs", "progress")
 SMALL_SCENE_PODS = 300
-SLOW_THEMES = (*COSTLY_THEMES, "large", "backlog", "faults")  # the short suite plays the last three with the fixed seeds
+SLOW_THEMES = (*COSTLY_THEMES, "large", "backlog", "faults", "outages")  # the short suite plays the last four with the fixed seeds
 # Claims 2 and 3 use fixed seeds, so that they cannot fail by chance.
 FIXED_SEEDS = range(6)
 MORE_FIXED_SEEDS = range(6, 24)

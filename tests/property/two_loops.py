@@ -143,6 +143,8 @@ def features_of(played):
         "a batch queue": "held" in wait_reasons,
         "a suspension": "Suspended" in pods["reason"],
         "a Pod that is evicted from a failed node": "DeletionByTaintManager" in pods["reason"],
+        "a gang that a failed node takes down": any(pod["reason"] == "DeletionByTaintManager" and pod["job"] in gangs for pod in pods),
+        "a failed node beside a batch queue": "DeletionByTaintManager" in pods["reason"] and "held" in wait_reasons,
         "a Pod that a drain evicts": "EvictionByEvictionAPI" in pods["reason"],
         "a Pod that waits for a tainted node": "taint" in wait_reasons and played.player.faults,
         "a time limit": "DeadlineExceeded" in pods["reason"],

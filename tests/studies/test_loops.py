@@ -53,8 +53,7 @@ def on_both_loops(*arguments, **options):
 @pytest.mark.parametrize(
     ("jobs", "options", "reason"),
     [
-        (GANGS, {"faults": FAILURE}, "faults beside"),
-        (JOBS, {"faults": FAILURE, "queue": "fifo"}, "faults beside"),
+        (JOBS, {"faults": FAILURE, "policy": lambda decision: None}, "faults beside choices of nodes"),
         ({"arrival": range(33), "duration": 1, "cpu": 1, "node_selector": [f"a={n}" for n in range(33)]}, {"faults": FAILURE}, "32 sets"),
         (JOBS, {"scheduler_plugins": [Indifferent]}, "a custom plugin"),
         (JOBS, {"backlog": "upstream"}, 'backlog="upstream"'),

@@ -102,7 +102,7 @@ cdef inline Py_ssize_t end_at_once(ArrayLoop loop) except -1 nogil:
     cdef Py_ssize_t row = pod.row
     loop.store.record_end(pod, pod.exit_state)
     loop.store.clear_shown_rows(pod)
-    loop.feed.on_end(loop, pod)
+    loop.feed.on_end(loop, pod, pod)
     loop.scheduler.nodes.forget(pod)
     loop.store.free_unit(pod)
     return row

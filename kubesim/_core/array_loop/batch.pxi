@@ -1,8 +1,8 @@
 # The array loop's calls to a batch queue or a quota gate (_core/batch/), which holds arriving jobs back and decides when each starts.
 #
 # The queue needs the GIL. A quota gate has set its callbacks on ``player``, the running ``ArrayLoop``, and a batch queue is called as
-# ``store.batch_queue``. Both keep their timers in ``player.kernel``, the simulation's event queue. Nothing else has events there. Each of
-# them makes or requests a decision, so they can all run after the loop's own events of the same time.
+# ``store.batch_queue``. Both keep their timers in ``player.kernel``, the simulation's event queue. Each of them makes or requests a
+# decision, so they can all run after the loop's own events of the same time. Only faults have other events there (faults.pxi).
 
 # The loop estimates its work in *steps*, to know when to check for signals. One event of the queue counts as this many.
 cdef enum:
@@ -60,21 +60,14 @@ cdef inline int call_on_job_end(JobFeed player, Store store, Py_ssize_t job) exc
         callback(job)
 
 
-cdef int call_on_end(JobFeed player, Store store, const Unit *unit, bint ends_job) except -1 with gil:
-    """Tell the queue that the Pods of a unit (a gang or one Pod) have ended. Then report the job's end, or requeue an interrupted unit.
+cdef int call_on_end(JobFeed player, Store store, const Unit *unit, const Unit *last, bint ends_job) except -1 with gil:
+    """Tell the queue that the ``last`` Pods of a unit (a gang or one Pod) have ended. Then report the job's end, or requeue the unit.
 
     ``ends_job`` says that they were the job's last unfinished Pods. A unit is *interrupted* if it was preempted or suspended. If the queue
     has set no ``requeue``, the caller has already arranged to create such a unit again.
     """
-    call_on_pod_ends(player, store, unit)
+    call_on_pod_ends(player, store, last)
     if ends_job:
         call_on_job_end(player, store, unit.job)
     elif is_interrupted(unit) and player.requeue is not None and not (player.abandoned and unit.job in player.abandoned):
         player.requeue(unit.pod)
-
-
-cdef int call_on_eviction(JobFeed player, Store store, const Unit *member, bint is_last) except -1 with gil:
-    """As ``call_on_end``, for one Pod of a preempted gang. The gang is requeued after its last."""
-    call_on_pod_ends(player, store, member)
-    if is_last and player.requeue is not None:
-        player.requeue(member.gang.pod)

@@ -44,6 +44,8 @@ cdef class Scheduler:
     cdef object limits               # how many Pods of that unit each row may take
     cdef uint8_t *is_forbidden_P     # by a unit's first Pod: whether it must not be bound or preempt; NULL until that is so for any
     cdef Unit **parked_P             # the forbidden units that would have been bound or have preempted, and so have left ``queue``
+    cdef set forbidden_preemptors    # the first Pods of those that would have preempted, until the batch queue takes them
+    cdef int64_t binding_count       # the Pods with a record of their own that were bound
     cdef const Unit *last_bound      # the Pod that was bound last; valid only during the callbacks of that binding
 
     # For the results:
@@ -95,13 +97,13 @@ cdef class Scheduler:
             return
         # The log is the table of results, in which ``number`` is the unit's index. The trace starts ``phase_ns`` after a whole second.
         cdef int64_t seconds = (self.store.log.entries(unit.number, READY_NS)[0] + self.plan.phase_ns) // SECOND
-        cdef Unit *pod = unit.next_member if unit.size > 1 else unit
-        while pod != NULL:
+        cdef Unit *pod = first_record(unit)
+        for _ in range(unit.size):
             self.nodes.note_start(pod, seconds)
             pod = pod.next_member
 
     cdef inline int on_ended(self, Unit *unit) except -1 nogil:
-        """Free the room of a unit or of an evicted member, and retry the waiting units that this may help."""
+        """Free the room of a unit or of a member, and retry the waiting units that this may help."""
         if unit.row == NO_ROW:
             return forget_pending(self, unit)
         if unit.size > 1:
@@ -247,11 +249,13 @@ cdef class Scheduler:
         if self.is_forbidden_P == NULL:
             self.parked_P = <Unit **> self.chooser.memory.zeroed(pod_count * sizeof(Unit *))
             self.is_forbidden_P = <uint8_t *> self.chooser.memory.zeroed(pod_count)
+            self.forbidden_preemptors = set()
         self.is_forbidden_P[pod] = True
 
     cdef int allow(self, Py_ssize_t pod) except -1:
         require(self.is_forbidden_P != NULL and self.is_forbidden_P[pod], "a unit is allowed that was not forbidden")
         self.is_forbidden_P[pod] = False
+        self.forbidden_preemptors.discard(pod)
         if self.parked_P[pod] != NULL:
             self.queue.activate(self.parked_P[pod], self.instant.now_ns)
             self.parked_P[pod] = NULL
@@ -274,6 +278,7 @@ cdef class Scheduler:
             return False
         else:
             self.preempting_count += 1
+            self.forbidden_preemptors.add(unit.pod)
             keep_only_filter_counts(&counts)
             self.store.write_failure(unit, &counts, reason_bits(&counts), NO_ROW)
         self.parked_P[unit.pod] = unit
@@ -290,11 +295,16 @@ cdef class Scheduler:
         self.settle(pod, Placement(row, self.nodes.occupy(row, &pod.shape)))
 
     cdef inline int settle(self, Unit *pod, Placement placement) except -1 nogil:
-        """Record the node and the GPUs of a single Pod or a member, whose room is taken already."""
+        """Give a single Pod its node and its GPUs, whose room is taken already."""
         self.nodes.settle(pod, placement.row, placement.devices)
+        self.record_node(pod)
+
+    cdef inline int record_node(self, Unit *pod) except -1 nogil:
+        """Record the node and the GPUs that a single Pod or a member has got."""
         self.last_bound = pod
-        pod.binding = self.placed_count
-        self.store.write_node(pod, member=0, row=placement.row)
+        self.binding_count += 1
+        pod.binding = self.binding_count
+        self.store.write_node(pod, member=0, row=pod.row)
         if pod.devices and pod.shape.info.gpu_share:  # the Pod uses a part of one GPU, so record which one
             self.store.log.write(pod, SHARED_GPU, lowest_bit(pod.devices))
 
@@ -332,4 +342,4 @@ cdef class Scheduler:
         while self.victim_search.victims.count:
             take(&self.victim_search.victims, &victim)
             require(victim.pod.row == row and rank_of(victim.pod) < rank_of(pod), "a victim is on another node, or of no lower priority")
-            self.store.evict(victim.pod)
+            self.store.end(victim.pod, PREEMPTED)

@@ -27,7 +27,7 @@ cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
         if loop.kubelets.exit_ns <= instant.now_ns:
             loop.kubelets.exit_next()
         elif is_fault_event_next(loop, instant):
-            run_fault_event(loop, loop.kubelets.faults)
+            run_fault_event(loop)
         elif instant.events.count:
             run_next_event(loop, instant)
         elif loop.kubelets.reports.count:
@@ -39,8 +39,8 @@ cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
         elif next_decision_ns(loop) <= instant.now_ns or is_step_due(loop.store):
             if instant.holds_decision:
                 instant.is_stopped = True
-            elif loop.kubelets.faults is not None:
-                run_fault_event(loop, loop.kubelets.faults)
+            elif loop.kubelets.faults is not None and next_decision_ns(loop) <= instant.now_ns:
+                run_fault_event(loop)
             else:
                 run_batch_queue(loop, loop.store, instant)
         elif not (loop.has_lone_events and run_lone_events(loop, instant)):
@@ -66,13 +66,13 @@ cdef inline int run_next_event(ArrayLoop loop, Instant instant) except -1 nogil:
         loop.store.clear_shown_rows(event.unit)  # updates the array in which Python code reads each Pod's node
         if event.unit.gang == NULL:
             loop.kubelets.on_end(event.unit)
-            loop.feed.on_end(loop, event.unit)
+            loop.feed.on_end(loop, event.unit, event.unit)
             if event.unit.end_state == CANCELLED:
                 loop.store.free_unit(event.unit)
             return 0
-        if not event.unit.gang.notified_count:  # a gang stops with the first of its Pods that is evicted
+        if not event.unit.gang.notified_count:  # a gang stops with the first of its Pods that ends
             loop.kubelets.on_end(event.unit.gang)
-        loop.feed.on_eviction(loop, event.unit)
+        loop.feed.on_member_end(loop, event.unit)
 
 
 cdef inline int deliver(Watch watch, Store store, Scheduler scheduler, Kubelets kubelets) except -1 nogil:
@@ -86,13 +86,16 @@ cdef inline int deliver(Watch watch, Store store, Scheduler scheduler, Kubelets 
             scheduler.on_status(write.unit)
         elif write.change == BOUND:
             store.free_last_status(write.unit)
-            if kubelets.on_delivery(write.unit) and not has_ended(write.unit):  # it may have ended while its binding was in transit
+            if kubelets.faults is not None:
+                kubelets.faults.on_binding(write.unit)
+            elif not has_ended(write.unit):  # it may have ended while its binding was in transit
                 kubelets.start(write.unit)
         elif write.change == STARTED:
             scheduler.on_started(write.unit)
         elif write.change == ENDED:  # which is the last write to a unit
             scheduler.on_ended(write.unit)
-            kubelets.on_delivery(write.unit)
+            if kubelets.faults is not None:
+                kubelets.faults.show_to_controllers(write.unit)
             store.free_unit(write.unit)
 
 

@@ -1,8 +1,11 @@
 # Node faults in the array loop. The faults, and the controllers that taint a failed node and evict its Pods, are the same Python code as
 # in the general loop. That code schedules its events in ``kernel``, the simulation's event queue.
 #
-# ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``new_attempt``. A run with faults has no
-# gangs and no batch queue, so each *unit* is one Pod. Such a run always tracks the Pods' progress, and so holds the GIL.
+# ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``new_attempt``. A run with faults always
+# tracks the Pods' progress, and so holds the GIL.
+#
+# A *unit* is a gang or a single Pod. A fault may hit only some Pods of a gang, so each has its own record, a *member*, and its kubelet
+# starts and ends it alone. The gang works, and has a timer for its exit, only while all members run.
 #
 # A node has a *row*, its index in the scheduler's arrays, and a *number*, its index in the log. An *attempt* is a Pod from its creation to
 # its end. A *mask* is a set of rows that some Pods may use, and an *exclusion* numbers the reasons why the other rows are not in it.
@@ -15,30 +18,32 @@ cdef class NodeFaults:
     cdef Store store
     cdef Kubelets kubelets
     cdef Scheduler scheduler
-    cdef set powered_off             # the numbers of the nodes without power
+    cdef uint8_t *is_off_N           # by row, whether the node is without power
     cdef readonly set tainted_nodes  # as in ``DirectKubelets``
-    cdef bint are_nodes_healthy      # whether both sets are empty
 
     def __init__(self, ArrayLoop loop not None):
         self.store = loop.store
         self.kubelets = loop.kubelets
         self.scheduler = loop.scheduler
-        self.powered_off = set()
+        self.is_off_N = <uint8_t *> loop.memory.zeroed(loop.plan.row_count)
         self.tainted_nodes = set()
-        self.are_nodes_healthy = True
         cdef Py_ssize_t mask_count = loop.plan.allowed_MB.shape[0]
         self.scheduler.nodes.exclusion_M = <int32_t *> loop.memory.zeroed(mask_count * sizeof(int32_t))
         if self.scheduler.nodes.residents is None:
             self.scheduler.nodes.residents = Residents(self.scheduler.nodes.size, loop.memory)
+        loop.store.gives_members = True
         loop.watch.sends_at_once = False
         loop.kubelets.faults = self
         loop.feed.setbacks = {}
+
+    cdef Py_ssize_t row_of(self, name) except -1:
+        return self.store.plan.row_by_number[<Py_ssize_t> self.node_numbers[name]]
 
     cdef Unit *first_resident(self, Py_ssize_t node_number) noexcept:
         return self.scheduler.nodes.residents.below(self.store.plan.row_by_number[node_number], NO_RANK).first
 
     cdef Unit *find(self, Py_ssize_t number) except NULL:
-        """Return the unit of the bound attempt with this number. Raise KeyError once the scheduler has seen it end."""
+        """Return the record of the bound attempt with this number. Raise KeyError once the scheduler has seen it end."""
         cdef Py_ssize_t node_number = self.store.log.entries(number, NODE)[0]
         cdef Unit *unit = self.first_resident(node_number)
         while unit != NULL and unit.number != number:
@@ -79,45 +84,77 @@ cdef class NodeFaults:
             self.store.watch.publish(READINESS_CHANGED, self.find(attempt.number))
 
     def power_off(self, name):
-        self.powered_off.add(self.node_numbers[name])
-        self.are_nodes_healthy = False
+        cdef Unit *pod
+        self.is_off_N[self.row_of(name)] = True
         for attempt in self.on_node(name):
-            self.kubelets.kill(self.find(attempt.number))
+            pod = self.find(attempt.number)
+            self.kubelets.kill(pod if pod.gang == NULL else pod.gang)
             self.kubelets.tracker.progress.lose_power(attempt.pod)
 
     def power_on(self, name):
         cdef Unit *unit
         cdef bint has_duration
-        self.powered_off.remove(self.node_numbers[name])
+        self.is_off_N[self.row_of(name)] = False
         for attempt in self.on_node(name):
             unit = self.find(attempt.number)
             has_duration = value_at(self.store.view.duration_ns_J, unit.job) >= 0
             if unit.state_to_report == RUNNING and has_duration:
                 self.kubelets.report(unit, FAILED)
             elif unit.state_to_report in (UNSCHEDULED, RUNNING) and attempt.is_seen_bound:  # not yet started, or runs for ever
-                self.kubelets.start(unit)
+                self.start(unit)
 
-    cdef bint on_delivery(self, const Unit *unit) except -1 with gil:
-        """Handle a binding or an end that the watch has delivered. Return whether the Pod's node has power."""
-        node = self.store.plan.number_N[unit.row]
-        if node in self.tainted_nodes:
-            self.on_pod(self.attempt_of(unit))
-        return node not in self.powered_off
+    cdef int start(self, Unit *pod) except -1:
+        """Start a single Pod or a member."""
+        cdef Progress progress = self.kubelets.tracker.progress
+        if pod.gang == NULL:
+            return self.kubelets.start(pod)
+        self.kubelets.report(pod, RUNNING)
+        progress.start(pod.pod, node_name=None, is_scripted=True)
+        if progress.is_working(pod.gang.pod):
+            self.kubelets.start_work(pod.gang)
 
-    def on_masks_changed(self, Py_ssize_t row, exclusion_M):
-        """Handle a change to the node in ``row``, for which the plan already has new masks."""
+    cdef int on_binding(self, Unit *unit) except -1 with gil:
+        """Start those Pods of a unit whose nodes have power, now that the watch has delivered the binding."""
+        cdef Unit *pod = first_record(unit)
+        self.show_to_controllers(unit)
+        if not has_ended(unit):  # a batch queue may suspend it even if it does not start
+            self.kubelets.tracker.started_P[unit.pod] = unit
+        for _ in range(unit.size):
+            if not has_ended(pod) and not self.is_off_N[pod.row]:
+                self.start(pod)
+            pod = pod.next_member
+
+    cdef int show_to_controllers(self, Unit *unit) except -1 with gil:
+        """Report the Pods on tainted nodes, of a unit or a member whose binding or end the watch has delivered."""
+        cdef Unit *pod = first_record(unit)
+        for _ in range(unit.size if self.tainted_nodes else 0):
+            if self.store.plan.number_N[pod.row] in self.tainted_nodes:
+                self.on_pod(self.attempt_of(pod))
+            pod = pod.next_member
+
+    def update_mask(self, Py_ssize_t mask, Py_ssize_t row, bint has_node, int32_t exclusion):
+        """Handle a change to the node in ``row``, which may have joined or left a mask."""
+        cdef uint64_t *allowed_B = <uint64_t *> &self.store.plan.allowed_MB[mask, 0]  # no other run has this plan
+        if has_node:
+            add_row(allowed_B, row)
+        else:
+            remove_row(allowed_B, row)
         self.scheduler.nodes.mark_changed(row)
-        for mask, exclusion in enumerate(exclusion_M):
-            self.scheduler.nodes.exclusion_M[mask] = exclusion
+        self.scheduler.nodes.exclusion_M[mask] = exclusion
+        self.store.node_change_ns = self.store.instant.now_ns
         # The log caches a wait reason for each mask and set of reasons. Those may now be out of date.
-        cdef Py_ssize_t cached_count = len(exclusion_M) << REASONS_MAX
-        memset(self.store.log.cause_numbers, 0, cached_count * sizeof(int32_t))
+        memset(&self.store.log.cause_numbers[mask << REASONS_MAX], 0, sizeof(int32_t) << REASONS_MAX)
+
+    @property
+    def has_queued_units(self):
+        cdef Queue queue = self.scheduler.queue
+        return queue.waiting.count + queue.active.count + queue.backoff.count > 0
 
     def retry_cohorts(self, is_retried_M, Py_ssize_t member_count_max):
         """Force a retry of the units in cohorts (cohorts.pxi) whose mask is flagged; of all, if there are at most ``member_count_max``."""
         cdef Queue queue = self.scheduler.queue
         cdef Py_ssize_t index
-        if queue.member_count <= member_count_max:
+        if queue.cohort_member_count <= member_count_max:
             is_retried_M = [True] * len(is_retried_M)
         elif not any(is_retried_M):
             return
@@ -133,6 +170,7 @@ cdef class NodeFaults:
         cdef Queue queue = self.scheduler.queue
         cdef WaitingEntry entry
         cdef bint is_requeued
+        queue.screen.round += wakes_cohorts  # the screen must forget which gangs it has refused
         for _ in range(queue.waiting.count):
             take(&queue.waiting, &entry)
             is_requeued = wakes_cohorts if entry.unit.is_in_cohort else may_help(entry.unit.exclusion, entry.unit.reasons)
@@ -159,7 +197,7 @@ cdef inline bint is_fault_event_next(ArrayLoop loop, Instant instant) noexcept n
     return not instant.events.count or loop.kernel.heap[0].tie_breaker <= (<Event *> instant.events.first).sequence
 
 
-cdef int run_fault_event(ArrayLoop loop, NodeFaults faults) except -1 with gil:
+cdef int run_fault_event(ArrayLoop loop) except -1 with gil:
     """Run the kernel's first event. If that was cancelled, only remove it, since the one after it may not be due."""
     cdef size_t count_before = loop.kernel.heap_count
     loop.instant.count_steps(QUEUE_STEPS_MIN)
@@ -167,4 +205,3 @@ cdef int run_fault_event(ArrayLoop loop, NodeFaults faults) except -1 with gil:
     if loop.kernel.heap_count == count_before:
         loop.kernel.dispatch(loop.kernel.now_ns, event_max=1, until_idle=False)
     loop.instant.is_stopped = loop.kernel.stopped()
-    faults.are_nodes_healthy = not faults.powered_off and not faults.tainted_nodes

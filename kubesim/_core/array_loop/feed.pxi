@@ -109,8 +109,11 @@ cdef class Feed:
         for pod in range(first_pod, first_pod + unit_count):
             self.store.create(pod, arrival_ns)
 
-    cdef inline int on_end(self, JobFeed player, const Unit *unit) except -1 nogil:
-        """Count a unit that has finished, and stop after the last job. Submit an interrupted unit again."""
+    cdef inline int on_end(self, JobFeed player, const Unit *unit, const Unit *last) except -1 nogil:
+        """Count a unit that has finished, and stop after the last job. Submit an interrupted unit again.
+
+        ``last`` has the Pods of whose end a batch queue has yet to hear: the unit itself, or its last member.
+        """
         cdef bint ends_job = False
         if is_interrupted(unit) and (self.setbacks is None or not self.gives_up(player, unit)):
             self.resubmit_later(player, unit)
@@ -118,7 +121,7 @@ cdef class Feed:
             ends_job = True
             self.count_job_end(player, unit.job)
         if player.gate is not None:
-            call_on_end(player, self.store, unit, ends_job)
+            call_on_end(player, self.store, unit, last, ends_job)
         if ends_job and self.has_dependencies and (self.setbacks is None or not is_abandoned(player, unit.job)):
             self.admit_followers(player, unit.job)
 
@@ -139,18 +142,19 @@ cdef class Feed:
             player.progress.end(unit.pod)
         return is_abandoned(player, unit.job)
 
-    cdef int on_eviction(self, JobFeed player, const Unit *member) except -1 nogil:
-        """Count the end of one Pod of a preempted gang. After the first, evict the others; after the last, submit the gang again."""
+    cdef int on_member_end(self, JobFeed player, const Unit *member) except -1 nogil:
+        """Count the end of one Pod of a gang. If the first was interrupted, evict the others. The gang ends with the last."""
         cdef Unit *gang = member.gang
-        cdef Unit *other = NULL if gang.notified_count else gang.next_member
+        cdef Unit *other = gang.next_member if is_interrupted(gang) and not gang.notified_count else NULL
         gang.notified_count += 1
-        if player.gate is not None:
-            call_on_eviction(player, self.store, member, gang.notified_count == gang.size)
-        while other != NULL:
-            self.store.evict(other)
-            other = other.next_member
         if gang.notified_count == gang.size:
-            self.resubmit_later(player, gang)
+            return self.on_end(player, gang, member)
+        if player.gate is not None:
+            with gil:
+                call_on_pod_ends(player, self.store, member)
+        while other != NULL:
+            self.store.end(other, PREEMPTED if gang.end_state == PREEMPTED else EVICTED)
+            other = other.next_member
 
     cdef inline bint count_finished(self, const Unit *unit) noexcept nogil:
         """Count the Pods of a unit as finished, and return whether they were the last of their job."""

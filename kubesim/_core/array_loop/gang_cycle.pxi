@@ -1,8 +1,8 @@
 # The scheduler's attempts for gangs, whose Pods are bound together or not at all. The reference is scheduler/loop/scheduling_loop.py.
 #
-# A gang is one ``Unit`` in the queue. In a run with shared GPUs or several priorities, each of its Pods also has a record, a *member*,
-# which is what lives on a row (node). A gang that cannot preempt has one status for all its Pods. One that can has a status for each
-# member, since each is nominated to its own row.
+# A gang is one ``Unit`` in the queue. In a run with shared GPUs, several priorities or faults, each of its Pods also has a record, a
+# *member*, which is what lives on a row (node). A gang that cannot preempt has one status for all its Pods. One that can has a status for
+# each member, since each is nominated to its own row.
 
 
 cdef int attempt_gang(Scheduler scheduler, Unit *gang) except -1 nogil:
@@ -61,8 +61,13 @@ cdef int bind_gang(Scheduler scheduler, Unit *gang) except -1 nogil:
         if member == NULL:
             scheduler.store.write_node(gang, index, placement.row)
         else:
-            scheduler.settle(member, placement)
+            scheduler.nodes.settle(member, placement.row, placement.devices)
             member = member.next_member
+    # After a change of the nodes, a batch queue may answer a binding with a trial, for which ``placer`` must be free.
+    member = gang.next_member
+    while member != NULL:
+        scheduler.record_node(member)
+        member = member.next_member
     scheduler.placed_count += gang.size
     scheduler.store.write_binding(gang)
 
@@ -73,6 +78,7 @@ cdef int requeue_members(Scheduler scheduler, GangTrial trial, Unit *gang) excep
     cdef bint is_one_entry = may_be_screened and last_role(scheduler.store.view, gang).pod == gang.pod
     gang.stand_in = gang.next_member if is_one_entry else trial.last_refused
     gang.reasons = trial.reasons
+    gang.exclusion = trial.counts.exclusion
     gang.failure_count += 1
     if may_be_screened and gang.stand_in.seen.nominated_row == NO_ROW:
         scheduler.queue.wait_screened(gang, scheduler.instant.now_ns, lacks_gpu=trial.reasons >> scheduler.nodes.width & 1)
@@ -116,6 +122,7 @@ cdef bint park_members_if_placeable(Scheduler scheduler, Unit *gang) except -1:
         return False
     if not scheduler.gang_trial.fits_now():
         scheduler.rejected_count += 1
+        scheduler.forbidden_preemptors.add(gang.pod)
         report_members(scheduler, scheduler.gang_trial, gang, nominates=False)
     scheduler.parked_P[gang.pod] = gang
     return True

@@ -44,10 +44,6 @@ cdef class Kubelets:
         PyMem_RawFree(self.reports.block)
         PyMem_RawFree(self.exits.block)
 
-    cdef inline bint on_delivery(self, const Unit *unit) except -1 nogil:
-        """Hear that the watch has delivered a binding or an end. Return whether the unit's kubelet runs."""
-        return self.faults is None or self.faults.are_nodes_healthy or self.faults.on_delivery(unit)
-
     cdef inline int start(self, Unit *unit) except -1 nogil:
         self.report(unit, RUNNING)
         self.start_work(unit)
@@ -83,7 +79,13 @@ cdef class Kubelets:
     cdef inline int exit_next(self) except -1 nogil:
         """Let the unit exit whose timer is due."""
         cdef Unit *unit = self.take_exit()
-        self.report(unit, unit.exit_state if self.tracker is None else self.tracker.record_exit(unit))
+        cdef int state = unit.exit_state if self.tracker is None else self.tracker.record_exit(unit)
+        if self.faults is None:
+            return self.report(unit, state)
+        cdef Unit *pod = first_record(unit)  # beside faults, each Pod has its own status
+        for _ in range(unit.size):
+            self.report(pod, state)
+            pod = pod.next_member
 
     cdef inline Unit *take_exit(self) noexcept nogil:
         """Stop the unit whose timer is due, and return it."""

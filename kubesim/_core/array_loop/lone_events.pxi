@@ -89,7 +89,7 @@ cdef inline int exit_alone(ArrayLoop loop, Instant instant) except -1 nogil:
         return loop.kubelets.report(unit, unit.exit_state)
     loop.store.record_end(unit, unit.exit_state)
     loop.store.clear_shown_rows(unit)
-    loop.feed.on_end(loop, unit)
+    loop.feed.on_end(loop, unit, unit)
     set_clock(loop, instant, instant.now_ns + loop.watch.latency_ns)
     loop.scheduler.on_ended(unit)
     loop.store.free_unit(unit)

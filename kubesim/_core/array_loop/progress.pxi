@@ -15,7 +15,7 @@ cdef class ProgressTracker:
     """Reports each start, exit and end of a unit to ``progress``. An *exit* is the unit's own; an *end* may also be an interruption."""
 
     cdef Progress progress
-    cdef Unit **started_P  # at a unit's first Pod, the attempt that has started and not ended; otherwise NULL
+    cdef Unit **started_P  # at a unit's first Pod, the attempt that has reached its kubelets and not ended; otherwise NULL
 
     def __cinit__(self, Progress progress not None, Memory memory):
         self.progress = progress

@@ -74,12 +74,12 @@ cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, boun
     int64_t binding          # orders the Pods by when they were bound
     Shape shape              # of its first Pod
 
-    # If the scheduler must tell the Pods of a gang apart, by their GPUs or as victims, each also has a record of size 1, a *member*:
+    # If the Pods of a gang must be told apart, by their GPUs, as victims or for faults, each also has a record of size 1, a *member*:
     Unit *next_member        # a gang's first member, or the member after this one; otherwise NULL
     Unit *gang               # a member's gang; otherwise NULL
     Unit *stand_in           # the member of a gang in a cohort whose new nomination causes a retry
     int32_t trial_row        # where ``GangTrial`` has put a member
-    int32_t notified_count   # the members of a preempted gang of whose end the feed has heard
+    int32_t notified_count   # if the members of a gang end one by one, those of whose end the feed has heard
     int32_t delivered_count  # those whose end the watch has delivered
 
     # While it is pending:
@@ -121,6 +121,11 @@ cdef inline int64_t rank_of(const Unit *unit) noexcept nogil:
 
 cdef inline bint has_ended(const Unit *unit) noexcept nogil:
     return unit.end_state != NOT_ENDED
+
+
+cdef inline Unit *first_record(Unit *unit) noexcept nogil:
+    """Return a single Pod or a member itself, or a gang's first member. ``next_member`` leads from there to the unit's other Pods."""
+    return unit.next_member if unit.size > 1 else unit
 
 
 cdef inline bint is_interrupted(const Unit *unit) noexcept nogil:

@@ -28,6 +28,9 @@ cdef class Store:
     cdef int64_t *shown_row_P  # each Pod's row in an array that Python code reads; NULL until that is asked for
     cdef Unit **unit_P         # at a unit's first Pod, its attempt that has not ended; NULL unless jobs can be cancelled
     cdef PolledQueue batch_queue  # None if there is none, or only quotas
+    cdef bint gives_members    # whether each Pod of a gang gets a record of its own
+    cdef object before_bind    # see ``ArrayLoop.call_before_bind``
+    cdef int64_t node_change_ns  # when the scheduler has last seen a node change
 
     def __cinit__(self, TraceView view, Watch watch, Memory memory):
         self.plan = view.plan
@@ -36,6 +39,8 @@ cdef class Store:
         self.instant = watch.instant
         self.watch = watch
         self.log = Log(self.plan, memory, view.pod_count)
+        self.gives_members = self.plan.shares_gpus or self.plan.priority_count > 1
+        self.node_change_ns = NO_TIME
         self.units = FreeList(first=NULL, record_bytes=sizeof(Unit), header_bytes=UNIT_HEADER_BYTES, used_count=0)
         self.statuses = FreeList(first=NULL, record_bytes=sizeof(Status), header_bytes=sizeof(Link), used_count=0)
 
@@ -49,7 +54,7 @@ cdef class Store:
         self.log.add(unit, self.instant.now_ns)
         if self.unit_P != NULL:
             self.unit_P[pod] = unit
-        if unit.size > 1 and (self.plan.shares_gpus or self.plan.priority_count > 1):
+        if unit.size > 1 and self.gives_members:
             self.add_members(unit)
         return unit
 
@@ -148,6 +153,8 @@ cdef class Store:
 
     cdef int call_on_bind(self, Py_ssize_t pod, Py_ssize_t row) except -1 with gil:
         if self.batch_queue is not None:
+            if self.node_change_ns == self.instant.now_ns:
+                self.before_bind(self.plan.names_N[row])
             self.batch_queue.on_pod_bound(pod, row)
         for callback in self.on_bind:
             callback(pod, self.plan.names_N[row])
@@ -179,15 +186,11 @@ cdef class Store:
         """End an attempt, unless it has ended. The feed hears of that before the watch delivers it, which frees the record."""
         if has_ended(unit):
             return 0
+        if unit.gang != NULL and not has_ended(unit.gang):  # the first of its members to end decides how a gang ends
+            unit.gang.end_state = state
         self.record_end(unit, state)
         self.watch.publish(ENDED, unit)
         self.instant.schedule(NOTIFY, unit)
-
-    cdef int evict(self, Unit *pod) except -1 nogil:
-        """End a single Pod or a member as preempted, unless it has ended. The feed then evicts the other members of its gang."""
-        if pod.gang != NULL and not has_ended(pod):
-            pod.gang.end_state = PREEMPTED  # so that its kubelets write no more status
-        self.end(pod, PREEMPTED)
 
     cdef inline void record_end(self, Unit *unit, int state) noexcept nogil:
         require(unit.row != NO_ROW or state == CANCELLED, "a unit ends without a node")
@@ -228,7 +231,7 @@ cdef class Store:
             unit = unit.next_member
 
     cdef inline void free_unit(self, Unit *unit) noexcept nogil:
-        """Free a unit whose end is delivered, with its members. Those of a preempted gang end one by one, and the last frees all."""
+        """Free a unit whose end is delivered, with its members. If those end one by one, the last frees all."""
         if unit.end_state == CANCELLED:
             unit.holder_count -= 1
             if unit.holder_count:
@@ -256,6 +259,8 @@ cdef class Store:
         cdef const Unit *unit
         for index in range(self.watch.writes.count):
             unit = (<Write *> self.watch.writes.first)[index].unit
+            if unit.gang != NULL:
+                unit = unit.gang
             while unit != NULL:
                 expected_count += 1
                 unit = unit.next_member

@@ -28,12 +28,13 @@ from kubesim.scheduler.backlog import REPORTED_PODS_MAX
 from kubesim.scheduler.loop import node_changes
 from kubesim.scheduler.runtime import NodeVerdicts
 from kubesim.studies.fault_source import Scenario
-from kubesim.studies.replay.arrays.plan import mask_of_verdicts, sample_pod, set_masks
+from kubesim.studies.replay.arrays.plan import replace_reasons, sample_pod
 from kubesim.studies.replay.arrays.player import ArrayPlayer
 from kubesim.studies.replay.direct.faults import DirectTarget
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.direct.nodes import DirectNodes
 from kubesim.studies.replay.direct.player import record_node, registered_nodes
+from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.types import Object
 from kubesim.workload.traces.trace import Trace
 
@@ -41,22 +42,31 @@ from kubesim.workload.traces.trace import Trace
 class FaultPlayer(ArrayPlayer):
     """Replays a trace with faults. It modifies ``nodes`` and ``plan``, so no other run may share them."""
 
+    has_indexed_infos = True  # the engine has only the nodes, so its log of them is complete
+    _tracks_progress = True
+
     @long_creation
     def __init__(self, config: ClusterConfig, seed: int, trace: Trace, nodes: FixedNodes, plan: Plan, faults: Scenario) -> None:
         super().__init__(config, seed, trace, nodes, plan)
-        self._tracks_progress = True
         self.use_progress(Progress(Steps(self.kernel), trace), is_tracked=True)
         backend: Any = _Backend(self)
         first_nodes = registered_nodes(config, self.origin_ns)
         direct_nodes = DirectNodes(config, backend, backend, first_nodes)
         self._node_history = {name_of(node): [NodeState(0, node, ready=True)] for node in sorted(first_nodes, key=name_of)}
-        direct_nodes.api.nodes.on_write.append(lambda name, node: record_node(self._node_history[name], node, self.now_ns))
+        direct_nodes.api.nodes.on_write.append(self._record_node)
         direct_nodes.api.nodes.handlers.append(backend.on_node_changed)
         self._target = DirectTarget(self.pods, backend, direct_nodes, None)
         self.faults = self._target.faults
         self.faults.on_begin.append(self._on_fault)
         faults.schedule(self.faults)
         self.schedule_arrivals()
+
+    def _prepare_options(self, config: ReplayConfig) -> None:
+        """Do nothing: the progress is tracked anyway, and neither the shortcut for fifo nor another run's reading of the nodes holds."""
+
+    def _record_node(self, name: str, node: Object | None) -> None:
+        record_node(self._node_history[name], node, self.now_ns)
+        self._nodes_changed()
 
     def placed_pods(self) -> set[int]:
         """As in ``Player``."""
@@ -68,8 +78,9 @@ class FaultPlayer(ArrayPlayer):
         history = NodeVersions(self._node_history)
         warnings = list(self._target.warnings)
         fault_log = self._target.log_since(self.origin_ns)
-        times = Times.of(self)
-        return partial(tabulate_replay, self.trace, attempts, times, history, self.now_ns, warnings, fault_log, self.is_played_whole)
+        times = Times.of(self, self.idle_ns)
+        end_ns = self.now_ns - self.idle_ns
+        return partial(tabulate_replay, self.trace, attempts, times, history, end_ns, warnings, fault_log, self.is_played_whole)
 
 
 class _Backend(NodeFaults):
@@ -81,6 +92,7 @@ class _Backend(NodeFaults):
         self.kernel = player.kernel
         self.node_numbers = {name: number for number, name in enumerate(player.fixed_nodes.versions.names)}
         self._engine = engine = player.engine
+        self._table = engine.node_table()
         self._trace = trace = player.trace
         self._plan = plan = player.shared_plan
         # Any mask may gain a row later, so mark each row as allowed for all classes of masks (cohorts.pxi).
@@ -102,10 +114,12 @@ class _Backend(NodeFaults):
 
     def on_node_changed(self, old: Object, new: Object) -> None:
         """Update the masks, and retry the Pods that the change may help."""
-        was_empty_M = [not verdicts.open_N.any() for verdicts in self._verdicts_M]
+        node_epoch = self._table.node_epoch
         self._engine.add_node(new)
-        self._read_masks(self._engine.row_of(name_of(new)))
-        has_opened_M = [was_empty and verdicts.open_N.any() for was_empty, verdicts in zip(was_empty_M, self._verdicts_M)]
+        has_changed = node_epoch != self._table.node_epoch  # no filter reads a node's conditions
+        has_opened_M = self._read_masks(self._table.find(name_of(new))) if has_changed else [False] * len(self._verdicts_M)
+        if not self.has_queued_units:
+            return
         for event in node_changes(old, new):
             wakes_cohorts = event != NODE_CONDITION  # as in ``BacklogScreen.wakes``
             if wakes_cohorts:
@@ -114,15 +128,18 @@ class _Backend(NodeFaults):
             may_help = cache(partial(self._may_help, hints, old, new))
             self.requeue(may_help, wakes_cohorts)
 
-    def _read_masks(self, row: int) -> None:
-        """Recompute the masks after the node in ``row`` has changed, and pass them to the array loop."""
-        exclusion_M = []
+    def _read_masks(self, row: int) -> list[bool]:
+        """Update the array loop's masks after the node in ``row`` has changed. Return for each whether it has got its first node."""
+        has_opened_M = []
         for mask, verdicts in enumerate(self._verdicts_M):
+            was_empty = verdicts.rejected_count == self._plan.row_count
             verdicts.refresh()
+            has_node = verdicts.open_N.item(row)
+            has_opened_M.append(was_empty and has_node)
             rejections = frozenset((plugin, rejection.reasons, count) for plugin, rejection, count in verdicts.rejections())
-            exclusion_M.append(self._exclusions.setdefault((mask, rejections), len(self._exclusions)))
-        set_masks(self._plan, [mask_of_verdicts(self._plan, verdicts) for verdicts in self._verdicts_M], self._trace)
-        self.on_masks_changed(row, exclusion_M)
+            replace_reasons(self._plan, mask, [text for _, reasons, _ in rejections for text in reasons])
+            self.update_mask(mask, row, has_node, self._exclusions.setdefault((mask, rejections), len(self._exclusions)))
+        return has_opened_M
 
     def _may_help(self, hints: list[tuple[str, Any]], old: Object, new: Object, exclusion: int, reasons: int) -> bool:
         """Return whether a plugin that has rejected a Pod wants it retried after this change of a node."""

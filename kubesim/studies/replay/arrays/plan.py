@@ -25,7 +25,6 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.time import SECOND
 from kubesim.results.attempts import cause
 from kubesim.scheduler import NodeTable, PlainProfile, PodInfo, SchedulingEngine
-from kubesim.scheduler.runtime import NodeVerdicts
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.arrays.supported import Unsupported, check_profile
 from kubesim.studies.replay.direct.fixed_nodes import TIES
@@ -157,7 +156,7 @@ def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, 
     plan.infos = np.array(list(numbers), np.int64)
     plan.info_T = np.array(info_T, np.int64)
     _set_classes(plan, masks)
-    set_masks(plan, masks, trace)
+    _set_masks(plan, masks, trace)
 
 
 def _find_masks(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, templates: Sequence[Template]) -> tuple[list[Mask], list[int]]:
@@ -192,11 +191,6 @@ def _mask_of(plan: Plan, profile: PlainProfile, pod: PodInfo) -> Mask:
     verdicts = profile.verdicts(pod)
     if isinstance(verdicts, str):
         raise Unsupported(verdicts)
-    return mask_of_verdicts(plan, verdicts)
-
-
-def mask_of_verdicts(plan: Plan, verdicts: NodeVerdicts) -> Mask:
-    """Return the mask that the filters' results show now."""
     allowed_B = np.packbits(verdicts.open_N[: plan.allocatable_CN.shape[1]], bitorder="little").view(np.uint64)
     return Mask(allowed_B, [text for _, rejection, _ in verdicts.rejections() for text in rejection.reasons])
 
@@ -220,12 +214,17 @@ def _set_classes(plan: Plan, masks: list[Mask]) -> None:
 
 def replace_mask(plan: Plan, number: int, mask: Mask) -> None:
     """Fill a spare mask of an ``OpenTrace``. It began as a plain job's and only loses rows, so ``classes_N`` stays a valid bound."""
-    assert isinstance(plan.cause_of, _WaitReasons)
     plan.allowed_MB.base[number] = mask.allowed_B
-    plan.cause_of.mask_reasons_M[number] = mask.reasons
+    replace_reasons(plan, number, mask.reasons)
 
 
-def set_masks(plan: Plan, masks: list[Mask], trace: Trace) -> None:
+def replace_reasons(plan: Plan, number: int, reasons: list[str]) -> None:
+    """Say anew why a mask lacks the other nodes."""
+    assert isinstance(plan.cause_of, _WaitReasons)
+    plan.cause_of.mask_reasons_M[number] = reasons
+
+
+def _set_masks(plan: Plan, masks: list[Mask], trace: Trace) -> None:
     """Store the rows of each mask, and the function that puts into words why a Pod fits nowhere."""
     plan.allowed_MB = np.array([mask.allowed_B for mask in masks])
     # What any other node can lack, in the order of the loop's columns.
