@@ -3,7 +3,7 @@
 import sys
 import warnings
 from traceback import walk_tb
-from typing import Any
+from typing import Any, Self
 
 
 class Error(Exception):
@@ -53,6 +53,32 @@ class InputWarning(UserWarning):
 
 class QuietText(str):
     """A stored warning that is not issued with a run's others: it was issued when it arose, or is a note that correct input gets too."""
+
+
+class CodedText(str):
+    """A message with a ``code`` for programs, which must not match on its words."""
+
+    code: str
+
+    def __new__(cls, code: str, text: str) -> Self:
+        """Make the string."""
+        coded = super().__new__(cls, text)
+        coded.code = code
+        return coded
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.code, str(self))
+
+
+def code_of(message: object) -> str:
+    """Return the code of a ``CodedText`` or a ``Problem``, or "" if the message has none."""
+    return getattr(message, "code", "")
+
+
+def as_text(message: object) -> str:
+    """Return a message as a string that keeps only its code."""
+    code = code_of(message)
+    return CodedText(code, str(message)) if code else str(message)
 
 
 def is_quit(error: BaseException) -> bool:

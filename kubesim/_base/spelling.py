@@ -13,7 +13,7 @@ def spell_option(flags: str, *, to_copy: bool = False) -> str:
     >>> spell_option("--column cpu=cores --column gang=true", to_copy=True)
     '(columns= in Python): --column cpu=cores --column gang=true'
     """
-    flag = flags.split(maxsplit=1)[0]
+    flag = flags.split(maxsplit=1)[0].removesuffix(",")
     keyword = KEYWORDS.get(flag, flag.removeprefix("--").replace("-", "_"))
     in_python = f"({keyword}= in Python)"
     return f"{in_python}: {flags}" if to_copy else f"{flags} {in_python}"

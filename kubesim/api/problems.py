@@ -5,12 +5,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass
 from typing import Any, Self
 
-from kubesim.errors import Error
+from kubesim.errors import Error, code_of
 
-SCRIPT_NOT_FOLLOWED = "script-not-followed"  # a code of a Problem
+SCRIPT_NOT_FOLLOWED = "script-not-followed"  # a code of a Problem, whose subject is the container
 MISSING_NAMESPACE = "missing-namespace"  # another code
+WEBHOOKS_NOT_CALLED = "webhooks-not-called"  # its subject is the Service or definition that would get the calls
 SPLIT_JOBS = "split-jobs"  # the code of the warning that some jobs of a log are split over several nodes
 UNKNOWN_COLUMNS = "unknown-columns"  # the code of the warning that some columns of a table are ignored
+ONLY_CLAIMS = "only-claims"  # the code of what a Pod waits for, if that is nothing but its PersistentVolumeClaims
 REPEATS_MAX = 3  # how many warnings with the same message and source are still listed separately
 
 
@@ -25,8 +27,12 @@ class Problem(str):
     line: int = 0
     column: int = 0
     code: str = ""  # names the kind of problem for programs, which must not match on the message
+    subject: str = ""  # for some codes, the name that the problem is about
 
-    def __new__(cls, source: str, message: str, document: int = 0, label: str = "", line: int = 0, column: int = 0, code: str = "") -> Self:
+    def __new__(
+        cls, source: str, message: str, document: int = 0, label: str = "", line: int = 0, column: int = 0, code: str = "",
+        subject: str = "",
+    ) -> Self:  # fmt: skip
         """Make the string."""
         where = [f"document {document}" + (f" ({label})" if label else "")] if document else []
         if label and not document:
@@ -77,7 +83,7 @@ def merge_script_notices(warnings: Iterable[Any], in_full: bool = False) -> list
     notices = list(dict.fromkeys(each for each in given if isinstance(each, Problem) and each.code == SCRIPT_NOT_FOLLOWED))
     if len(notices) < 2:
         return given
-    others = [each for each in given if getattr(each, "code", "") != SCRIPT_NOT_FOLLOWED]
+    others = [each for each in given if code_of(each) != SCRIPT_NOT_FOLLOWED]
     if in_full:
         return [*others, "; ".join(notices)]
     pods = list(dict.fromkeys(each.source for each in notices))

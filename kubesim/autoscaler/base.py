@@ -234,9 +234,9 @@ class Autoscaler(AutoscalerBase, ABC):
             self.last_event_messages[key] = message
             self.environment.event(subject, type_, reason, message)
 
-    def warn(self, message: str, source: str = "") -> None:
-        """Add a warning, once."""
-        problem = Problem(source or self.name, message)
+    def warn(self, message: str, source: str = "", code: str = "") -> None:
+        """Add a warning, once. One whose words vary between runs needs a ``code``."""
+        problem = Problem(source or self.name, message, code=code)
         if problem not in self.warnings:
             self.warnings.append(problem)
 
@@ -255,7 +255,8 @@ class Autoscaler(AutoscalerBase, ABC):
                 self._has_warned_too_large = True
                 if CLASS_RESOURCE_PREFIX in "".join(pod.facts.requests.real):
                     self.warn(DEVICES_WARNING)
-                self.warn(f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets", "pools")
+                message = f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets"
+                self.warn(message, "pools", code="too-large-for-pools")
                 return
 
     def may_act(self) -> bool:
@@ -263,7 +264,7 @@ class Autoscaler(AutoscalerBase, ABC):
         # ``history.diagnosis`` describes the endless loop, and is empty if there is none.
         if self.history.diagnosis and not self._has_warned_flapping:
             self._has_warned_flapping = True
-            self.warn(f"{self.history.diagnosis}. It is paused until the workload changes")
+            self.warn(f"{self.history.diagnosis}. It is paused until the workload changes", code="paused-autoscaler")
         return not self.history.diagnosis
 
     def keep_reason_of(self, name: str) -> KeepReason:

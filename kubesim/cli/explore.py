@@ -70,7 +70,6 @@ def explore(
     from kubesim import testing
     from kubesim.testing.console import console
     from kubesim.testing.exploration.scenario_file import read_scenario_file
-    from kubesim.testing.search.report import for_command_line
 
     try:
         more_paths = tuple(takewhile(_is_manifest_path, command[:-1]))  # click does not tell where -- stood
@@ -86,7 +85,7 @@ def explore(
         ignore_warning = warnings.catch_warnings(action="ignore", category=testing.InconclusiveWarning)  # the verdict has it
         with termination_as_interrupt(), ignore_warning, _stdout_diverted(is_shown=bool(options["replay"])):
             play = partial(file.play, start_operator)
-            with console.reworded(for_command_line):
+            with console.of_command():
                 coverage = testing.explore(play, nodes=file.nodes, progress=progress, on_finding=_announce, **options)
     except (ValueError, testing.OperatorError) as error:
         raise BadInput(describe_error(error)) from None
@@ -95,7 +94,7 @@ def explore(
             raise BadInput(f"{scenario}: the scenario fails without faults: {describe_error(violation.__cause__)}") from None
         findings = [each.as_dict() for each in violation.findings]
         result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
-        _print_result(result, for_command_line(str(violation)), as_json)
+        _print_result(result, str(violation), as_json)
         return 1
     _print_result({"passed": True, "coverage": coverage}, str(coverage), as_json)
     return 0

@@ -215,7 +215,8 @@ class Injector:
         warnings = []
         late_kinds = sorted({fault.kind.name for fault in self._scheduled.values()})
         if late_kinds:
-            warnings.append(Problem("faults", f"the run ended before {len(self._scheduled)} of them began: {', '.join(late_kinds)}"))
+            message = f"the run ended before {len(self._scheduled)} of them began: {', '.join(late_kinds)}"
+            warnings.append(Problem("faults", message, code="late-faults"))
         api_kinds = [kind for kind in self.counts() if kind in API_KINDS]
         if api_kinds and not self.target.api.log:
             names = ", ".join(api_kinds)

@@ -1,8 +1,9 @@
 """Tracks the work of a program that keeps failing. Such a program ends in the same state with and without faults, and so would pass."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from kubesim.api.problems import Problem
 from kubesim.errors import is_quit
@@ -64,9 +65,22 @@ class _Streak:
     first_messages: list[str] = field(default_factory=list)  # distinct ones
 
     @property
+    def earlier_messages(self) -> list[str]:
+        """The first messages that differ from the last."""
+        return [each for each in self.first_messages if each != self.message]
+
+    @property
     def beginning(self) -> str:
         """How the work failed before its last message, or "". A retry often fails only with 409, for what the first attempt has created."""
-        return "; then it ".join(each for each in self.first_messages if each != self.message)
+        return "; then it ".join(self.earlier_messages)
+
+
+class StreakReport(NamedTuple):
+    """The problem of a streak, with the parts of its message."""
+
+    problem: Problem
+    attempts: tuple[str, ...]  # how the work failed at first, and at last
+    without_count: str  # the message without the number of failures
 
 
 class Failures:
@@ -162,13 +176,16 @@ class Failures:
         others = f"; {len(lasting) - 1} more fail too" if len(lasting) > 1 else ""
         return Problem(self._name, lasting[-1].message + others)
 
-    def problems(self, is_excused: Callable[[str, str, str, bool], bool] = lambda *_: False, must_last: bool = False) -> list[Problem]:
-        """Return a problem for each streak, with the code ``FAILING`` or ``FAILED``. Its ``label`` is a short name of what fails.
+    def problems(self) -> list[Problem]:
+        """Return a problem for each streak, with the code ``FAILING`` or ``FAILED``. Its ``label`` is a short name of what fails."""
+        return [each.problem for each in self.reports(lambda *_: False, must_last=False)]
+
+    def reports(self, is_excused: Callable[[str, str, str, bool], bool], must_last: bool) -> Iterator[StreakReport]:
+        """Yield a report for each streak.
 
         ``is_excused`` gets that label, the object, the last message and whether that was logged just after a fault. It returns whether
         to leave the streak out. With ``must_last``, a brief streak is never ``FAILING``.
         """
-        problems = []
         for (work, subject), streak in self._streaks.items():
             if self._is_over(streak) or (streak.ends_silently and streak.count < FAILURES_MAX):
                 continue
@@ -179,6 +196,8 @@ class Failures:
             is_failing = self._is_lasting(streak) or (is_broken and not must_last)
             what = f"{work} of {subject}" if subject else work
             at_first = f"at first it {streak.beginning}; " if streak.beginning else ""
-            message = f"{self._name} keeps failing: {what} failed {streak.count} time(s); {at_first}at last it {streak.message}"
-            problems.append(Problem(self._name, message, label=streak.symptom, code=FAILING if is_failing else FAILED))
-        return problems
+            lead = f"{self._name} keeps failing: {what} failed"
+            course = f"{at_first}at last it {streak.message}"
+            message = f"{lead} {streak.count} time(s); {course}"
+            problem = Problem(self._name, message, label=streak.symptom, code=FAILING if is_failing else FAILED)
+            yield StreakReport(problem, (*streak.earlier_messages, streak.message), f"{lead}; {course}")

@@ -2,6 +2,7 @@
 
 from collections import deque
 
+from kubesim._base.spelling import spell_option
 from kubesim.errors import Error
 from kubesim.hosting.contract import HotLoop, OperatorError, Program, Simulation
 
@@ -50,7 +51,7 @@ class MonitoredProgram(Program):
 
     def timeout_failure(self, how: str = "") -> Error:
         """Kill a program that has exceeded its timeout, and return the error to raise. ``how`` adds detail to the message."""
-        advice = f"(if it is only slow, raise timeout= or --timeout){self.simulation.hang_hint()}"
+        advice = f"(if it is only slow, raise {spell_option('--timeout')}){self.simulation.hang_hint()}"
         return self.failure(f"hangs: it has kept running for {self.timeout:g} s{how} {advice}")
 
     def failure(self, what: str) -> Error:

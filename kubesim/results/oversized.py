@@ -18,6 +18,7 @@ from kubesim.api.meta import labels_of
 from kubesim.api.resources import PODS, amounts_of
 from kubesim.api.segments import Topology, required_expressions, topology_of
 from kubesim.api.selectors import Selector, from_object
+from kubesim.errors import CodedText
 from kubesim.observe.pod_outcome import amounts as node_amounts
 from kubesim.report.units import format_count
 from kubesim.results.pod_columns import trace_amounts
@@ -130,7 +131,7 @@ def oversized_warning(trace: Trace, job_J: Any, job_count: int, sizes: NodeSizes
         remedy = f"it may use only nodes with {selector}" if sizes.matching(selector).has(PODS) else f"no node has {selector}"
         if topology := job_topology(trace, job):
             remedy = _topology_remedy(trace, job_J[:1], topology, sizes) or remedy
-    return f"{trace.location(job)}: {problem}; {remedy}"
+    return CodedText("oversized-jobs", f"{trace.location(job)}: {problem}; {remedy}")
 
 
 def _topology_remedy(trace: Trace, job_J: Any, topology: Topology, sizes: NodeSizes) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._base.spelling import spell_option
 from kubesim.report import Chart, Section
 from kubesim.report.charts import Line, Span, bar_chart, downsample, time_chart
 from kubesim.report.heat_map import heat_map
@@ -244,7 +245,7 @@ def reading(found: Reading | None) -> list[Section]:
     rows = [(each.field, each.column, each.unit_text) for each in found.fields]
     text = f"The format is {found.format}."
     if any(each.is_assumed for each in found.fields):
-        text += " If an assumed unit is wrong, give another: --column FIELD=HEADER:UNIT."
+        text += f" If an assumed unit is wrong, give another: {spell_option('--column FIELD=HEADER:UNIT')}."
     return [Section("How the trace was read", ("field", "read from", "unit"), rows, text)]
 
 

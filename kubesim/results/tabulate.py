@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import numpy as np
 
 from kubesim._core.tables.outcomes import PodOutcomes
+from kubesim.errors import CodedText, as_text
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.recorder import Recorder
 from kubesim.results.accounting import accounting
@@ -145,7 +146,7 @@ class _Tables:
             "faults": self._faults,
             "metrics": self._metrics,
         }
-        texts = [*map(str, warnings), *self._warnings()]
+        texts = [*map(as_text, warnings), *self._warnings()]
         if self._trace is None:
             return Results._on_demand(builders, reading=None, warnings=texts)
         nominal = self._trace.nominal
@@ -156,9 +157,12 @@ class _Tables:
     def _warnings(self) -> Iterator[str]:
         prices = self._nodes.prices
         if 0 < (unpriced := prices.count(None)) < len(prices):
-            yield f"{unpriced:,} of {len(prices):,} nodes have no price and count as free"
+            yield CodedText("unpriced-nodes", f"{unpriced:,} of {len(prices):,} nodes have no price and count as free")
         if self._first_arrival_ns > self._end_ns:
-            yield f"the run ended before the first arrival, at {self._first_arrival_ns / 1e9:,.0f} s; a time window moves it to 0"
+            yield CodedText(
+                "ended-before-arrival",
+                f"the run ended before the first arrival, at {self._first_arrival_ns / 1e9:,.0f} s; a time window moves it to 0",
+            )
 
     def _job_warnings(self) -> list[str]:
         jobs = self._jobs

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from kubesim._base.spelling import spell_option
+from kubesim.errors import CodedText
 from kubesim.report.units import format_count
 from kubesim.results.jobs import Jobs
 from kubesim.workload.traces.accounting import Work, WorkTotals
@@ -37,8 +39,9 @@ def _assumed_limit_warnings(jobs: Jobs) -> Iterator[str]:
         for each in reading.fields:
             if each.field == "time_limit" and each.is_assumed:
                 count = f"{jobs.state_counts()['TimedOut']:,} of {format_count(jobs.count, 'job')}"
-                remedy = f"if that is wrong, give the unit with --column {shlex.quote(f'time_limit={each.column}:UNIT')}"
-                yield f"the time limits in {each.column!r} cut {count} short, and are only assumed to be in {each.unit}; {remedy}"
+                option = spell_option(f"--column {shlex.quote(f'time_limit={each.column}:UNIT')}")
+                problem = f"the time limits in {each.column!r} cut {count} short, and are only assumed to be in {each.unit}"
+                yield CodedText("assumed-time-limits", f"{problem}; if that is wrong, give the unit with {option}")
 
 
 def _undone(jobs: Jobs, state: str) -> WorkTotals:
@@ -64,7 +67,8 @@ def _small_share_warnings(jobs: Jobs, skipped: list[WorkTotals], undone: list[Wo
         if played < PLAYED_SHARE_MIN:
             shares = skipped_shares | undone_shares
             cause = max(shares, key=shares.__getitem__)
-            yield f"only {played:.1%} of the work that was read, in {unit}, was replayed; most is in {cause}, so check the units"
+            problem = f"only {played:.1%} of the work that was read, in {unit}, was replayed"
+            yield CodedText("little-replayed", f"{problem}; most is in {cause}, so check the units")
             return
 
 

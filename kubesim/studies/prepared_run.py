@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kubesim._base.long_call import long_call
 from kubesim._base.spelling import spell_option
+from kubesim.errors import as_text
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.results import Results
 from kubesim.scheduler import work_of_rank
@@ -77,7 +78,7 @@ class Run(NamedTuple):
 
     def fault_warnings(self) -> list[str]:
         """Return warnings about the faults that have had no effect."""
-        return [] if self.faults is None else list(map(str, self.faults.no_effect_warnings()))
+        return [] if self.faults is None else list(map(as_text, self.faults.no_effect_warnings()))
 
     @long_call
     def finish(self, progress: Callable[[], object] | None = None) -> Results:

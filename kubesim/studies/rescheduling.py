@@ -7,6 +7,7 @@ placement is recorded.
 from collections.abc import Collection
 from dataclasses import replace
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.report.units import format_count
@@ -68,5 +69,5 @@ def replacement_note(snapshot: Snapshot, nodes: object) -> str:
     """Say that the option ``nodes`` gives all nodes, since in other runs on a dump it adds some."""
     dumped = format_count(len(snapshot.all("nodes")), "node")
     if isinstance(nodes, int):
-        return f"--nodes {nodes} is the total: it replaces the dump's {dumped}, and is not added"
-    return f"--nodes-file gives all nodes: it replaces the dump's {dumped}, and is not added"
+        return f"{spell_option(f'--nodes {nodes}')} is the total: it replaces the dump's {dumped}, and is not added"
+    return f"{spell_option('--nodes-file')} gives all nodes: it replaces the dump's {dumped}, and is not added"

@@ -21,7 +21,7 @@ from kubesim._base.long_call import long_call, long_creation
 from kubesim.api.meta import name_of
 from kubesim.api.problems import SPLIT_JOBS
 from kubesim.cluster.config import DEFAULT_NODES, SEED_MAX, ClusterConfig, Duration, check_names, configure
-from kubesim.errors import QuietText
+from kubesim.errors import QuietText, code_of
 from kubesim.kernel.durations import long_duration_ns
 from kubesim.kernel.time import DURATION_NS_MAX
 from kubesim.kubelet.config import KubeletConfig
@@ -137,7 +137,7 @@ class Workload(ClusterContents):
         """Return the workload whose wide jobs are split for the nodes and pools of these options. Raises ValueError."""
         if self.trace is None or self.trace.splitting is None:
             return self
-        warnings = [each for each in self.warnings if getattr(each, "code", "") != SPLIT_JOBS]
+        warnings = [each for each in self.warnings if code_of(each) != SPLIT_JOBS]
         pool_sizes = partial(_pool_sizes, cluster_options)
         trace = _read_trace(self.trace, cluster_options.get("nodes"), warn=warnings.append, pool_sizes=pool_sizes)
         return replace(self, trace=trace, warnings=warnings)

@@ -20,23 +20,23 @@ class Console:
     def __init__(self) -> None:
         self.uncaptured: TextIO | None = None
         self.start_over: Callable[[], object] = lambda: None
-        self._reword: Callable[[str], str] = str
+        self.is_command = False  # whether a command runs, whose reports name its flags
 
     @contextmanager
-    def reworded(self, reword: Callable[[str], str]) -> Iterator[None]:
-        """Pass each text through ``reword`` within this block, so that a command can name its own options."""
-        previous = self._reword
-        self._reword = reword
+    def of_command(self) -> Iterator[None]:
+        """Set ``is_command`` within this block."""
+        was_command = self.is_command
+        self.is_command = True
         try:
             yield
         finally:
-            self._reword = previous
+            self.is_command = was_command
 
     def say(self, text: str) -> None:
         """Show a line at once, if that is possible. An error would count as a failure of the run that is under way."""
         line_break = "\n" if self.uncaptured else ""  # pytest leaves the cursor behind its row of dots
         with suppress(*STREAM_ERRORS):
-            self._stream.write(f"{line_break}kubesim: {self._reword(text)}\n")
+            self._stream.write(f"{line_break}kubesim: {text}\n")
             self._stream.flush()
 
     @property

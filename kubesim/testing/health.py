@@ -17,6 +17,7 @@ from kubesim.api.errors import ApiError, EtcdFailed
 from kubesim.apiserver.admission.persistent_volume_claim_resize import UNSUPPORTED as CANNOT_EXPAND
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.programs.progress import NOISY_RESOURCES
+from kubesim.errors import CodedText, code_of
 from kubesim.faults.api import WRITES
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX
@@ -27,6 +28,7 @@ from kubesim.testing.exploration import frameworks
 from kubesim.testing.search.report import Finding
 
 LOGGED_ERRORS_MAX = 3  # the distinct messages that are kept of each controller
+NO_EXPANSION = "no-expansion"  # the code of a refusal with this hint
 EXPANSION_HINT = "The StorageClass cannot expand a claim. To test that, set allowVolumeExpansion on the class in your setup."
 _RETRY = re.compile("failed temporarily:|[^:]*will (?:try again|retry)", re.IGNORECASE)  # in kopf's log
 # Correct controllers log these: a conflict that they retry, and a step of client-go's leader election.
@@ -105,7 +107,7 @@ class ControllerHealth:
         """Record an unexpected error, a conflict or an outage."""
         message = f"{error.code} {error}"[:MESSAGE_CHARS_MAX]
         if CANNOT_EXPAND in str(error):
-            message += f". {EXPANSION_HINT}"
+            message = CodedText(NO_EXPANSION, f"{message}. {EXPANSION_HINT}")
         if not self._is_expected_error(request, error):
             self._refused.setdefault(request, []).append(message)
             _put_last(self._refused_by_name, _with_name(request, error), message)
@@ -191,14 +193,16 @@ class ControllerHealth:
         A brief failure is serious if that work has never succeeded, unless ``must_last``.
         """
         for request, errors in self._refused.items():
-            summary = f"{request.user} keeps failing: the apiserver refused {_describe(request)} {len(errors)} time(s), with {errors[-1]}"
+            lead = f"{request.user} keeps failing: the apiserver refused {_describe(request)}"
+            summary = f"{lead} {len(errors)} time(s), with {errors[-1]}"
             is_serious = len(errors) >= FAILURES_MAX or (request.user not in self._writers and not must_last)
-            yield Finding("failing", summary, symptom=_symptom_of(request)), is_serious
+            yield Finding("failing", summary, symptom=_symptom_of(request), without_count=f"{lead}, with {errors[-1]}"), is_serious
         yield from self._failed_commands()
         for controller in self._cluster.supervisor.controllers.values():
             # The code ``FAILING`` marks a failure that lasts, as opposed to one that may only be waiting for something.
-            for problem in controller.failures.problems(self._is_excused, must_last):
-                yield Finding("failing", problem.message, symptom=problem.label), problem.code == FAILING
+            for problem, attempts, without_count in controller.failures.reports(self._is_excused, must_last):
+                finding = Finding("failing", problem.message, symptom=problem.label, attempts=attempts, without_count=without_count)
+                yield finding, problem.code == FAILING
 
     @property
     def has_refused_writes(self) -> bool:
@@ -212,7 +216,7 @@ class ControllerHealth:
     @property
     def lacks_volume_expansion(self) -> bool:
         """Whether a controller could not grow a claim, because its StorageClass does not allow that."""
-        return any(each.endswith(EXPANSION_HINT) for each in self._refused_by_name.values())
+        return any(code_of(each) == NO_EXPANSION for each in self._refused_by_name.values())
 
     def _failed_commands(self) -> Iterator[tuple[Finding, bool]]:
         """Yield each command that a controller has run in a container again and again, and that never succeeded.
@@ -225,9 +229,11 @@ class ControllerHealth:
         last_runs = {text: each for text, each in commands if failure_counts[text] >= FAILURES_MAX}
         for text, last in last_runs.items():
             remedy = "; set its result with on_exec, or with exec in a scenario file" if last.missing else ""
-            summary = f"{last.user} keeps failing: `{text}` exited {failure_counts[text]} times, at last with {last.exit_code}{remedy}"
+            lead = f"{last.user} keeps failing: `{text}` exited"
+            outcome = f"at last with {last.exit_code}{remedy}"
+            summary = f"{lead} {failure_counts[text]} times, {outcome}"
             program = text.split()[0].rpartition("/")[2]
-            yield Finding("failing", summary, symptom=f"exec-{program}"), bool(last.missing)
+            yield Finding("failing", summary, symptom=f"exec-{program}", without_count=f"{lead}, {outcome}"), bool(last.missing)
 
     def swallowed_errors(self) -> Iterator[Finding]:
         """Yield the errors after which a controller has carried on, and which ``findings`` therefore lacks."""
@@ -252,14 +258,18 @@ class ControllerHealth:
                 if problem.code == "forbidden" and verb in WRITES and resource not in NOISY_RESOURCES:
                     yield problem.message
 
+    def last_refusal(self) -> str:
+        """Describe the last write that the apiserver has refused, or return ""."""
+        # A conflict or an outage is shown only for want of another refusal, since correct controllers get those too.
+        refusals = [*_refusal_lines(self._transient), *self.forbidden_writes(), *_refusal_lines(self._refused_by_name)]
+        return refusals[-1] if refusals else ""
+
     def last_trouble(self) -> tuple[str, ...]:
         """Return the error that began the latest retries, the last refused write and the last logged error, as lines for a report."""
         controllers = self._cluster.supervisor.controllers.values()
         lines = [f"first error of {each.name}: {error}" for each in controllers for error in each.failures.beginnings()[-1:]]
-        # A conflict or an outage is shown only for want of another refusal, since correct controllers get those too.
-        refusals = [*_refusal_lines(self._transient), *self.forbidden_writes(), *_refusal_lines(self._refused_by_name)]
-        if refusals:
-            lines.append(f"last refused write: {refusals[-1]}")
+        if refusal := self.last_refusal():
+            lines.append(f"last refused write: {refusal}")
         if self._last_logged_error:
             lines.append(f"last logged error: {self._last_logged_error}")
         return tuple(lines)

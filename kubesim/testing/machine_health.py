@@ -31,8 +31,6 @@ _CRASH = re.compile(r"\b(?:Key|Type|Attribute|Index|Name|UnboundLocal|ZeroDivisi
 _API_ERROR = re.compile(r"Api\w*(?:Error|Exception)|ServerError|Timeout|Connect|Disconnect|\b(?:409|410|429|50\d)\b", re.IGNORECASE)
 # The errors that a deletion can cause while a controller is at work.
 _RACE = re.compile(r"\b40[49]\b|not ?found|already ?exists|has been modified|being terminated|temporarily", re.IGNORECASE)
-# Such as " 3 time(s)".
-_COUNT = re.compile(r" \d+ time(?:\(s\)|s)")
 
 
 class Changes(WriteObserver):
@@ -93,7 +91,7 @@ class MachineHealth(ControllerHealth):
 
         Unlike in ``explore``, a brief failure does not count if nothing has succeeded: an example may have no valid object at all.
         """
-        serious = [_COUNT.sub("", finding.summary) for finding, is_serious in self.findings(must_last=True) if is_serious]
+        serious = [finding.without_count for finding, is_serious in self.findings(must_last=True) if is_serious]
         return [*serious, *self._wrong_owners()]
 
     def _wrong_owners(self) -> list[str]:
@@ -101,7 +99,7 @@ class MachineHealth(ControllerHealth):
 
     def messages(self) -> list[str]:
         """Return what else has gone wrong. The messages have no counts, so that pytest shows those of many examples as one."""
-        messages = [_COUNT.sub("", finding.summary) for finding, is_serious in self.findings(must_last=True) if not is_serious]
+        messages = [finding.without_count for finding, is_serious in self.findings(must_last=True) if not is_serious]
         for finding in self.swallowed_errors():
             is_logged = finding.oracle == "logged-error"
             messages.append(f"{finding.symptom} logs an error: {finding.summary}" if is_logged else finding.summary)

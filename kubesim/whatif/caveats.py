@@ -9,6 +9,7 @@ from itertools import chain
 
 from kubesim.api.meta import annotations_of, controller_of, key, key_of, name_of, namespace_of
 from kubesim.api.node_labels import ZONE, zone_of
+from kubesim.api.problems import SCRIPT_NOT_FOLLOWED
 from kubesim.api.reading.documents import value_at
 from kubesim.api.storage_driver import CSI_NODES, TOPOLOGY_KEY
 from kubesim.api.volume_annotations import PROVISIONED_BY
@@ -144,7 +145,7 @@ def _classify_assumptions(cluster: Cluster, snapshot: Snapshot, involved: set[st
         if problem.source == SUGGESTION_SOURCE:  # ``autoscaler_caveat`` reports those
             continue
         text = problem.message if problem.source == snapshot.source else str(problem)
-        if problem.code == "script-not-followed":  # harmless here: the dump shows that Pods with this container script run
+        if problem.code == SCRIPT_NOT_FOLLOWED:  # harmless here: the dump shows that Pods with this container script run
             others.append(text)
             continue
         if text not in snapshot.warning_subjects:

@@ -29,11 +29,22 @@ from kubesim.observe.waits.obstacles import ObstacleFinder, describe_obstacles
 from kubesim.scheduler.pending import PendingCause
 from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
-from kubesim.whatif.pods import is_active, is_replaceable, kind_of, last_warnings, node_of, owner_uid, why_not_ready, workload_of
+from kubesim.whatif.pods import (
+    NAMED_NODE,
+    NO_CONTROLLER,
+    OLD_POD_STAYS,
+    Reason,
+    is_active,
+    is_replaceable,
+    kind_of,
+    last_warnings,
+    node_of,
+    owner_uid,
+    why_not_ready,
+    workload_of,
+)
 
 OWNERS = (*WORKLOADS, "jobs.batch")
-NO_CONTROLLER = "lost for good: it has no controller"
-OLD_POD_STAYS = "the old Pod stays on its node, and is not replaced until it is gone"
 
 
 @dataclass(kw_only=True)
@@ -72,6 +83,12 @@ class Readiness:
 
     diagnosis = ""  # the sentences on all obstacles of its pending Pods. It is no field, since the findings have it in the JSON
     keeps_old_pods = False  # whether its rollout stops no old Pod until the missing one is ready. It is not in the JSON either
+    reason_code = ""  # these two are those of a ``Reason``, and no fields
+    reason_subject = ""
+
+    def set_reason(self, reason: Reason) -> None:
+        """Note why Pods are missing."""
+        self.reason, self.reason_code, self.reason_subject = reason
 
 
 @dataclass
@@ -334,7 +351,7 @@ def _explain(cluster: Cluster, readiness: Readiness, workload: TrackedWorkload, 
     # If a Pod exists and is not ready, it gives the reason. Otherwise the question is why no replacement was created.
     if not_ready:
         pod = (pending or not_ready)[-1]
-        readiness.reason = why_not_ready(pod, warnings)
+        readiness.set_reason(why_not_ready(pod, warnings))
         readiness.keeps_old_pods = rollout_of(cluster.apiserver, pod) is not None
         if pending:
             diagnose = partial(pending_causes, cluster.parts, is_displaced=_has_lost_node(cluster, gone))
@@ -342,13 +359,13 @@ def _explain(cluster: Cluster, readiness: Readiness, workload: TrackedWorkload, 
             readiness.causes = list(obstacles[0].causes)
             readiness.diagnosis = describe_obstacles(obstacles)
         elif is_held_by_node_name(pod, cluster.objects):
-            readiness.reason = f"a new Pod {BYPASSES_SCHEDULER}"
+            readiness.set_reason(Reason(f"a new Pod {BYPASSES_SCHEDULER}", NAMED_NODE))
         if readiness.causes and readiness.is_rolling_out:
             readiness.outgrows_old_pods = not _fits_in_place_of_old_pod(cluster, workload, pod)
     elif gone and controller_of(gone[0]) is None:
-        readiness.reason = NO_CONTROLLER
+        readiness.set_reason(Reason("lost for good: it has no controller", NO_CONTROLLER))
     elif not refusals and any(uid_of(pod) in workload.leaving for pod in gone):
-        readiness.reason = OLD_POD_STAYS
+        readiness.set_reason(Reason("the old Pod stays on its node, and is not replaced until it is gone", OLD_POD_STAYS))
     else:
         messages = [event.get("message", "") for event in refusals or events]
         readiness.reason = ": ".join(["the controller has created no Pod", *messages[-1:]])  # with the last message, if there is one

@@ -57,8 +57,12 @@ class Demand:
     @property
     def warnings(self) -> list[str]:
         """One sentence for each workload that is uncounted or was rewritten, and for each undefined kind."""
-        warnings = [*(f"{name} is not counted: {why}" for name, why in self.uncounted.items()), *self.rewritten]
-        return warnings + undefined_warnings(self.undefined)
+        return [*self.uncounted_warnings, *self.rewritten, *undefined_warnings(self.undefined)]
+
+    @property
+    def uncounted_warnings(self) -> list[str]:
+        """One sentence for each workload that is uncounted."""
+        return [f"{name} is not counted: {why}" for name, why in self.uncounted.items()]
 
 
 def schedulable_demand(cluster: Cluster, manifest: Manifest, will_be_applied: bool = False, keeps_jobs: bool = False) -> Demand:

@@ -89,7 +89,7 @@ class Filler:
                     raise ValueError(f"{template.workload}: {error.message}") from None
                 return self._stop(template.workload, error.message)
             if not node_of(pod):
-                return self._stop(template.workload, why_pending(pod), pending_causes(self._cluster.parts, pod))
+                return self._stop(template.workload, why_pending(pod).text, pending_causes(self._cluster.parts, pod))
             if preempts and protects_earlier and any(self._is_gone(copy.pod) for copy in self.copies):
                 return self._stop(template.workload, "the Pod fits only by preempting another Pod of the mix")
             self._has_preempted |= preempts
@@ -115,7 +115,7 @@ class Filler:
         pod = self._latest(copy.pod)
         if pod is None or is_true(pod, "Ready") or pod["status"].get("phase") == "Succeeded":
             return True
-        return self._stop(copy.workload, why_not_ready(pod, last_warnings(self._cluster)))
+        return self._stop(copy.workload, why_not_ready(pod, last_warnings(self._cluster)).text)
 
     def _create(self, template: WorkloadTemplate) -> Object:
         """Create a copy of the template's Pod under a new name, with PersistentVolumeClaims of its own."""

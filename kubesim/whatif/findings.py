@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from kubesim.kernel.time import SECOND, format_duration
 from kubesim.report.units import format_count
-from kubesim.whatif.comparison import NO_CONTROLLER, Readiness
+from kubesim.whatif.comparison import Readiness
+from kubesim.whatif.pods import NO_CONTROLLER
 
 
 class Harm(NamedTuple):
@@ -107,8 +108,8 @@ def shortfalls(readiness: Mapping[str, Readiness]) -> Iterator[Finding]:
             yield Finding("rollout", name, f"its rollout is stuck with {message}", diagnosis=each.diagnosis)
         elif each.pending:
             yield Finding("pending", name, message, count=each.pending, diagnosis=each.diagnosis)
-        elif each.reason == NO_CONTROLLER:
-            yield Finding("lost", name, NO_CONTROLLER)
+        elif each.reason_code == NO_CONTROLLER:
+            yield Finding("lost", name, each.reason)
         else:
             yield Finding("unready", name, message)
 

@@ -30,7 +30,7 @@ from kubesim.whatif.hook_checks import hook_findings, install_and_try_hooks, reh
 from kubesim.whatif.inputs import read_inputs
 from kubesim.whatif.isolation import SETTLE_TIMEOUT, Progress, run_until_idle
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.pods import is_active, kind_of, node_of, requests_nothing, without_requests_sentence, workload_of
+from kubesim.whatif.pods import Reason, is_active, kind_of, node_of, requests_nothing, without_requests_sentence, workload_of
 from kubesim.whatif.shapes import WorkloadTemplate, prepare_templates
 from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, await_rollouts
 from kubesim.workload.hooks import Stages, stages_of
@@ -281,7 +281,7 @@ def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: 
     dropped = dropped_keys(manifest)
     readiness = {name: each for name, each in comparison.result().items() if name not in dropped}
     if filler.stopped_at:  # a refused copy leaves no Pod that could tell why
-        readiness[filler.stopped_at].reason = filler.message
+        readiness[filler.stopped_at].set_reason(Reason(filler.message))
     return list(shortfalls(readiness))
 
 

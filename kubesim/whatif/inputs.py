@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.meta import uid_of
 from kubesim.api.problems import Problem
 from kubesim.cluster.cluster import Cluster, Source
@@ -21,9 +22,13 @@ from kubesim.whatif.isolation import Progress, run_on_copy
 from kubesim.workload.manifests import SUFFIXES, Manifest
 from kubesim.workload.node_sources import Nodes
 
-DEFAULT_NODES_WARNING = "none are given, so the cluster has 10 nodes of 8 CPUs and 32 GiB; give yours with --nodes, --nodes-file or --from"
+NODE_OPTIONS = spell_option("--nodes, --nodes-file or --from")
+DEFAULT_NODES_WARNING = f"none are given, so the cluster has 10 nodes of 8 CPUs and 32 GiB; give yours with {NODE_OPTIONS}"
 # The warning of a question that generates nodes to suit the manifests.
-NO_NODES = "there is no dump, so the nodes are made up: large, in three zones, and with the labels that the Pods select; or give --nodes"
+NO_NODES = (
+    "there is no dump, so the nodes are made up: large, in three zones, and with the labels that the Pods select; "
+    f"or give {spell_option('--nodes')}"
+)
 AnyAnswer = TypeVar("AnyAnswer", bound=Answer)
 
 
@@ -76,7 +81,7 @@ class Inputs(NamedTuple):
         """Add the sentence "This assumes that ..." to an answer, and note each Helm upgrade that could not be simulated."""
         clauses = assumptions.about_charts(self.cluster, self.manifest)
         if NO_NODES in answer.warnings:
-            made_up = "they are made up, in three zones; --nodes or --from gives yours"
+            made_up = f"they are made up, in three zones; {spell_option('--nodes or --from')} gives yours"
             clauses.append(f"the nodes are large enough for all Pods, and have the labels that those select ({made_up})")
         else:
             clauses += assumptions.about_nodes(self.cluster, self.manifest, moment)
@@ -94,8 +99,9 @@ class Inputs(NamedTuple):
         """Raise ValueError if the manifests have the Nodes of a real cluster. Applying a dump would lose the placement of its Pods."""
         for item in self.manifest.items:
             if item.object["kind"] == "Node" and uid_of(item.object):  # only a server assigns a uid
-                advice = "give it with --from, or load it with Cluster.from_snapshot; for its nodes alone, use --nodes-file"
-                raise ValueError(f"{item.source} is the dump of a cluster; {advice}")
+                advice = "give it with --from, or load it with Cluster.from_snapshot"
+                for_nodes = f"for its nodes alone, use {spell_option('--nodes-file')}"
+                raise ValueError(f"{item.source} is the dump of a cluster; {advice}; {for_nodes}")
 
 
 def read_inputs(

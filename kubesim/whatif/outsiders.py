@@ -16,6 +16,7 @@ An *operator* is here a controller that is not simulated, such as that of a cust
 
 from collections.abc import Collection, Iterable, Sequence
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, namespace_of, owner_references_of
 from kubesim.apiserver.dynamic.dispatcher import VALIDATING_HOOKS
@@ -223,7 +224,7 @@ def _last_creations(snapshot: Snapshot) -> dict[Key, str]:
 
 
 def _how_to_trust(admitter: Admitter) -> str:
-    return f"--trust {admitter.object_name} vouches for it"
+    return f"{spell_option(f'--trust {admitter.object_name}')} vouches for it"
 
 
 def _operator_name(owner: Object, pod: Object) -> str:

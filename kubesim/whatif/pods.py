@@ -5,6 +5,7 @@ They find a Pod's workload, the reason why it is pending, and the total resource
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from kubesim.api.conditions import get_condition
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
@@ -22,6 +23,13 @@ from kubesim.report.units import format_count
 from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, is_terminal
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
+
+# The codes of a ``Reason``.
+ABSENT_SCHEDULER = "absent-scheduler"
+FAILING_IMAGE = "failing-image"
+NAMED_NODE = "named-node"
+NO_CONTROLLER = "no-controller"
+OLD_POD_STAYS = "old-pod-stays"
 
 CORDON = "node.kubernetes.io/unschedulable"
 PLACEMENT_FIELDS = ("nodeSelector", "affinity", "topologySpreadConstraints")
@@ -127,21 +135,33 @@ def last_warnings(cluster: Cluster) -> dict[str, Object]:
     return {each.get("involvedObject", {}).get("uid", ""): each for each in events}
 
 
-def why_not_ready(pod: Object, warnings: dict[str, Object]) -> str:
+class Reason(NamedTuple):
+    """Why Pods are missing. ``code`` is empty if the text only quotes a component. ``subject`` is the scheduler or image concerned."""
+
+    text: str
+    code: str = ""
+    subject: str = ""
+
+
+def why_not_ready(pod: Object, warnings: dict[str, Object]) -> Reason:
     """Return why a new Pod has no node, or does not start there. ``warnings`` is the result of ``last_warnings``."""
     if not node_of(pod):
-        return without_preemption(why_pending(pod))
+        reason = why_pending(pod)
+        return reason._replace(text=without_preemption(reason.text))
     for status in (*pod["status"].get("initContainerStatuses", ()), *pod["status"].get("containerStatuses", ())):
         if value_at(status, "state.waiting.reason") in PULL_ERRORS:  # the last Event would not name the image
-            return f"a new Pod does not become ready: ImagePullBackOff for the image {status.get('image')}"
+            image = str(status.get("image"))
+            return Reason(f"a new Pod does not become ready: ImagePullBackOff for the image {image}", FAILING_IMAGE, image)
     event = warnings.get(uid_of(pod))
-    return "a new Pod does not become ready" + (f": {event.get('message')}" if event else "")
+    return Reason("a new Pod does not become ready" + (f": {event.get('message')}" if event else ""))
 
 
-def why_pending(pod: Object) -> str:
+def why_pending(pod: Object) -> Reason:
     """The scheduler's message about a Pod without a node."""
-    message = (get_condition(pod, "PodScheduled") or {}).get("message")
-    return message or f"the scheduler {pod['spec'].get('schedulerName')} has not handled the Pod"
+    if message := (get_condition(pod, "PodScheduled") or {}).get("message"):
+        return Reason(message)
+    scheduler = str(pod["spec"].get("schedulerName"))
+    return Reason(f"the scheduler {scheduler} has not handled the Pod", ABSENT_SCHEDULER, scheduler)
 
 
 def total_requests(pods: Iterable[Object]) -> Counter[str]:

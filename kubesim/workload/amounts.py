@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from kubesim.api import quantity
 
 AMOUNT_MAX = 1e18
+EXPECTED_AMOUNT = f'a number from 0 to {AMOUNT_MAX:g}, or a quantity such as "500m"'
 Amount = float | str
 Function = Callable[[float], Amount]  # from virtual seconds to the demand at that time
 DemandSource = Amount | Function | Path | Mapping[Any, Any] | Iterable[Any]
@@ -46,5 +47,5 @@ def read_amount(value: object) -> float:
     elif isinstance(value, str) and quantity.is_quantity(value):
         amount = quantity.parse(value).nanos / quantity.NANO
     if not 0 <= amount <= AMOUNT_MAX:
-        raise ValueError(f'expected a number from 0 to {AMOUNT_MAX:g}, or a quantity such as "500m"')
+        raise ValueError(f"expected {EXPECTED_AMOUNT}")
     return amount

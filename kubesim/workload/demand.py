@@ -13,7 +13,7 @@ from typing import Any
 from kubesim._base.callables import check_sync_function
 from kubesim.api import quantity
 from kubesim.kernel.time import SECOND
-from kubesim.workload.amounts import Function, StepSeries, read_amount
+from kubesim.workload.amounts import EXPECTED_AMOUNT, Function, StepSeries, read_amount
 from kubesim.workload.demand_columns import KNOWN_HEADERS, RESOURCES, classify, label_of, names_time, resource_of, unit_in_column, unit_of
 from kubesim.workload.demand_exports import columns_of, ecs_factor
 from kubesim.workload.demand_times import CELL, EPOCH_MIN_NS, cell_rows, is_time_of_day, read_times_ns, unit_in
@@ -202,8 +202,8 @@ def _amount(row: Row, metric: str, header_unit: str) -> float | None:
     amount = _normalized(row, metric, header_unit)
     try:
         return read_amount(amount)
-    except ValueError as error:
-        raise row.error(CELL, str(error).removeprefix("expected ")) from None
+    except ValueError:
+        raise row.error(CELL, EXPECTED_AMOUNT) from None
 
 
 def _normalized(row: Row, metric: str, header_unit: str) -> str | float:

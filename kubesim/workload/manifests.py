@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from kubesim._base import compression
+from kubesim._base.spelling import spell_option
 from kubesim.api import data
 from kubesim.api.meta import namespace_of, with_metadata
 from kubesim.api.plain import Interner, NotJson
@@ -30,7 +31,7 @@ NO_MANIFEST = f"the directory holds no manifest; expected files named *{', *'.jo
 INSTALLER_GROUPS = ("kind.x-k8s.io/", "kind.sigs.k8s.io/", "k3d.io/", "kubeadm.k8s.io/", "kubelet.config.k8s.io/")
 INSTALLER_CONFIGURATION = (
     "this is the configuration for setting up a cluster, and does not show the nodes as the scheduler sees them; "
-    "leave it out, and give the output of `kubectl get nodes -o yaml` as --nodes-file"
+    f"leave it out, and give the output of `kubectl get nodes -o yaml` as {spell_option('--nodes-file')}"
 )
 
 

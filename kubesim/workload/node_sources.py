@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from kubesim.api.meta import name_of
 from kubesim.api.plain import Interner, is_object
-from kubesim.api.problems import ManifestError, refusal
+from kubesim.api.problems import ManifestError, Problem, refusal
 from kubesim.api.reading import files
 from kubesim.api.reading.pasted import aligned_rows, is_aligned_table, refuse_kubectl_text
 from kubesim.types import Object
@@ -59,6 +59,13 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
     if isinstance(nodes, int):
         return from_count(nodes)
     return read_nodes(nodes, warn) if isinstance(nodes, str | Path) else from_entries(nodes, "nodes", warn)
+
+
+def node_problem(warning: str) -> Problem:
+    """Return a warning of ``make_nodes`` as one about the option ``nodes``."""
+    if isinstance(warning, Problem) and warning.source == "nodes":
+        return warning
+    return Problem("nodes", str(warning))
 
 
 def _read_table(source: Any, warn: Warn) -> list[Object]:
@@ -179,7 +186,7 @@ def _row_nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
         has_names = any("name" in item.object for item in items)
         # If only some rows have a name, the others are named after their position.
         rows = [{"name": f"node-{number}", **item.object} if has_names else item.object for number, item in enumerate(items, 1)]
-        return read_node_csv(rows, lambda text: warn(f"{source}: {text}"))
+        return read_node_csv(rows, lambda text: warn(Problem(source, str(text))))
     except ValueError as error:
         raise refusal(source, str(error)) from error
 

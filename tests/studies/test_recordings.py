@@ -102,7 +102,7 @@ def test_given_nodes_replace_those_of_the_recording_and_take_its_new_pods(tmp_pa
     result = compare({"one": {"nodes": [node("big", more={"cpu": "16"})]}}, **inputs)
     means = {row["measure"]: row["mean"] for row in result.recorded if row["variant"] == "one"}
     assert means["node_hours"] == pytest.approx(0.1, abs=0.01) and "pods_waiting" not in means
-    assert "one: --nodes-file gives all nodes: it replaces the dump's" in result.answer()
+    assert "one: --nodes-file (nodes= in Python) gives all nodes: it replaces the dump's" in result.answer()
 
 
 @pytest.mark.parametrize(("option", "count"), [("--nodes-file", 1), ("--nodes=1", 1), ("--nodes=3", 3)])

@@ -1,5 +1,7 @@
 """A study issues the warnings of its results, and goes on while a plugin waits for a time."""
 
+import pickle
+
 import pytest
 
 from kubesim import BatchQueue, InputWarning, SteppedReplay, compare, read_trace, replay
@@ -104,3 +106,26 @@ def test_a_replay_waits_for_eight_idle_days_and_leaves_them_out_of_its_results()
     with pytest.warns(InputWarning, match="job late did not start: the plugin Defers has rejected it for 8 days"):
         results = replay(jobs, 1, scheduler_plugins=[deferring(11 * DAY)])
     assert results.series["time"][-1] == pytest.approx(2 * DAY, abs=1)
+
+
+def test_a_stepped_replay_issues_one_warning_for_each_cause_whatever_the_jobs():
+    def play(trace):
+        stepped.reset(trace=trace)
+        while stepped.decision is not None:
+            stepped.step()
+        return stepped.results().warnings
+
+    stepped = SteppedReplay([job()], 1, quotas={"*": {"cpu": 100}})
+    with pytest.warns(InputWarning, match="job first .* too large"):
+        play([job(), job(name="first", cpu=9, duration=1)])
+    other_words = play([job(), job(name="second", cpu=10, duration=1), job(name="third", cpu=11, duration=1)])
+    assert "job second" in other_words[0]
+    with pytest.warns(InputWarning, match="never run within the quota"):
+        play([job(), job(name="fourth", cpu=101, duration=1)])
+
+
+def test_a_warning_keeps_its_code_in_another_process():
+    with pytest.warns(InputWarning):
+        (warning,) = replay([job(), job(cpu=9)], 1).warnings
+    copied = pickle.loads(pickle.dumps(warning))
+    assert (copied, copied.code) == (warning, "oversized-jobs")

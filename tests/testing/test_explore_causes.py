@@ -9,8 +9,8 @@ import pytest
 from kubernetes import client as kubernetes
 
 from kubesim.testing import builders, explore
+from kubesim.testing.console import console
 from kubesim.testing.search import status
-from kubesim.testing.search.report import for_command_line
 from tests.testing.controllers import kit
 from tests.testing.controllers.kit import ensure, for_site, make, site, story, violation
 
@@ -393,7 +393,9 @@ def test_what_an_operator_never_does_is_reported_once_with_the_line_that_accepts
     assert str(found).count("differences:") == 1
     [line] = re.findall("accept=(.*)", str(found))
     assert not explore(scenario, edits="spec", accept=json.loads(line), nodes=1).warnings
-    assert " ".join(f"--accept {each.name}" for each in found.findings) in for_command_line(str(found))
+    with console.of_command():
+        report = str(found.of_all(found.findings, found.coverage))
+    assert " ".join(f"--accept {each.name}" for each in found.findings) in report
 
 
 def test_a_wrong_update_is_not_offered_for_acceptance():

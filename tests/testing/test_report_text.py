@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kubesim.api.problems import Problem
 from kubesim.kernel.time import SECOND
 from kubesim.testing import logs
 from kubesim.testing.exploration import programs, timeline
@@ -70,7 +71,7 @@ def test_a_report_shows_eight_differences(count, last):
 def test_patience_is_advised_unless_there_are_only_duplicates(expected, found, advises):
     secret = make("Secret", "s")
     finding = Finding("end-state", "it differs", [Difference("Secret s", [secret] * expected, [secret] * found, [])])
-    assert ("raise --patience (patience=) from 2 s." in str(Violation(finding, 0, (), ReportData([], "", {}, 2)))) == advises
+    assert ("raise --patience (patience= in Python) from 2 s." in str(Violation(finding, 0, (), ReportData([], "", {}, 2)))) == advises
 
 
 def test_a_violation_as_json():
@@ -96,7 +97,7 @@ def test_a_violation_as_json():
 
 def test_what_a_program_leaves_unchecked_is_named():
     codes = {"date": "operator", "webhooks-not-called": "webhook check.example.com", "other": "Pod web"}
-    cluster = SimpleNamespace(warnings=[SimpleNamespace(code=code, source=source) for code, source in codes.items()])
+    cluster = SimpleNamespace(warnings=[Problem(source, "", code=code, subject="check.example.com") for code, source in codes.items()])
     assert programs.caveats(SimpleNamespace(controllers=(), programs=["operator"], cluster=cluster)) == {
         "date": "operator runs on the real clock, and start_time gives the cluster another date",
         "webhooks-not-called/check.example.com": "webhook check.example.com is not served by the operator",

@@ -10,12 +10,14 @@ Only a table with custom columns can have the sizes of nodes, and ``aligned_rows
 
 import re
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.problems import refusal
 
 HEAD_LENGTH = 2000  # only so many characters are examined
-NODES_ADVICE = "run `kubectl get nodes -o yaml` for --nodes-file, or `kubesim snapshot -o FILE` for --from, which also has the nodes' Pods"
-OBJECTS_ADVICE = "run `kubectl get KIND NAME -o yaml`, or `kubesim snapshot -o FILE` for --from"
-TABLE_ADVICE = f"give a table of nodes with --nodes-file; for anything else, {OBJECTS_ADVICE}"
+DUMP_ADVICE = f"`kubesim snapshot -o FILE` for {spell_option('--from')}"
+NODES_ADVICE = f"run `kubectl get nodes -o yaml` for {spell_option('--nodes-file')}, or {DUMP_ADVICE}, which also has the nodes' Pods"
+OBJECTS_ADVICE = f"run `kubectl get KIND NAME -o yaml`, or {DUMP_ADVICE}"
+TABLE_ADVICE = f"give a table of nodes with {spell_option('--nodes-file')}; for anything else, {OBJECTS_ADVICE}"
 
 # The lines that may precede the output in a paste.
 _BLANK_LINE = r"[ \t]*"

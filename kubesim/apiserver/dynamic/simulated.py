@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kubesim.api.memo import evict_if_full
-from kubesim.api.problems import Problem
+from kubesim.api.problems import WEBHOOKS_NOT_CALLED, Problem
 from kubesim.apiserver.admission.contract import ClusterReader
 from kubesim.types import Object
 
@@ -46,7 +46,7 @@ class SimulatedWebhooks:
         if (namespace, name) not in self._reported:
             self._reported.add((namespace, name))
             for listener in self.listeners:
-                listener(Problem(f"Service {namespace}/{name}", WARNING, code="webhooks-not-called"))
+                listener(Problem(f"Service {namespace}/{name}", WARNING, code=WEBHOOKS_NOT_CALLED, subject=f"{namespace}/{name}"))
         return True
 
     def _has_backend(self, cluster: ClusterReader, namespace: str, name: str, selector: Object) -> bool:

@@ -176,7 +176,7 @@ class Karpenter(Autoscaler):
             message = stall_warning(batch)
             if message:
                 self._has_warned_stall = True
-                self.warn(message)
+                self.warn(message, code="stalled-spread")
         if batch.failed:
             for offering, until_ns in self.state.unavailable_until_ns.items():
                 # A retry that is expected to fail again must not keep the cluster from counting as idle.

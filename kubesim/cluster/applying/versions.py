@@ -11,7 +11,7 @@ from kubesim.api.crd.custom_kind import kind_of, served_versions, storage_versio
 from kubesim.api.kinds import podgroup
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.registry import built_in_kind
-from kubesim.api.problems import Problem
+from kubesim.api.problems import WEBHOOKS_NOT_CALLED, Problem
 from kubesim.api.views import view_of
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import OutboundRequest
@@ -93,7 +93,8 @@ class Versions:
         skips_webhook = client is not None and not self._has_handler(webhook_request(client, {}, conversion.TIMEOUT_SECONDS))
         if skips_webhook:
             text = f"its conversion webhook is not called; objects keep only the fields that {stored['name']} has too"
-            self.warnings.append(Problem(f"CustomResourceDefinition {kind.resource}", text, code="webhooks-not-called"))
+            source = f"CustomResourceDefinition {kind.resource}"
+            self.warnings.append(Problem(source, text, code=WEBHOOKS_NOT_CALLED, subject=kind.resource))
         return Version(kind, kind, is_pending=is_pending, skips_webhook=skips_webhook)
 
     def _has_handler(self, request: OutboundRequest) -> bool:

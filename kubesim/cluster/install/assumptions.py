@@ -15,6 +15,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
 from kubesim.api.meta import annotations_of, name_of, owner_references_of, phase_of
 from kubesim.api.reading.documents import value_at
@@ -36,6 +37,7 @@ from kubesim.workload.nodes import CAPACITY
 # A custom resource with one of these fields anywhere in its spec probably creates Pods.
 WORKLOAD_FIELD_NAMES = frozenset(("containers", "replicas", "instances", "resources", "podTemplate", "image", "minReplicaCount"))
 NO_SYSTEM_PODS = "the nodes run no system Pods"
+WITHOUT_GENERATED = f"{spell_option('--nodes 0')} leaves them out"
 GENERATED_SIZE = f"{CAPACITY[CPU]} CPUs and {CAPACITY[MEMORY]}"
 EMPTY_GENERATED_NODES = f"the nodes have {GENERATED_SIZE}, and run no system Pods"
 _GENERATED_NAME = re.compile(r"node-\d+")
@@ -80,7 +82,7 @@ def _about_node_count(cluster: Cluster) -> list[str]:
     if not all(spec.get("nodeName") for spec in specs):
         return []  # a Pod is pending even here, and the answer explains why
     count = format_count(len(nodes), "untainted node")
-    return [f"you have {count}, which matters for the Pods' {' and '.join(rules)} (--nodes or --nodes-file gives yours)"]
+    return [f"you have {count}, which matters for the Pods' {' and '.join(rules)} ({spell_option('--nodes or --nodes-file')} gives yours)"]
 
 
 def _separating_rules(spec: Object) -> Iterator[str]:
@@ -180,11 +182,11 @@ def about_nodes(cluster: Cluster, manifest: Manifest, moment: str = "") -> Itera
     if generated and manifest_nodes:
         count = sum(pod["spec"]["nodeName"] in of_generated_size for pod in pods)
         extra = f"you have {format_count(len(generated), 'generated node')} of {GENERATED_SIZE} beside those of the manifests"
-        yield f"{extra} ({format_count(count, 'Pod')} landed there; --nodes 0 leaves them out)"
+        yield f"{extra} ({format_count(count, 'Pod')} landed there; {WITHOUT_GENERATED})"
     elif generated and len(of_generated_size) < len(nodes):  # the others come from a node pool, for example
         yield f"the generated nodes have {GENERATED_SIZE}"
     elif generated and not pods:
-        yield f"the nodes have {GENERATED_SIZE}, the size of generated nodes (--nodes-file can give another)"
+        yield f"the nodes have {GENERATED_SIZE}, the size of generated nodes ({spell_option('--nodes-file')} can give another)"
     elif generated:
         subject = EMPTY_GENERATED_NODES
     if pods:
@@ -198,7 +200,7 @@ def about_new_nodes(nodes: Iterable[Object], manifest: Manifest) -> list[str]:
     exception = _given_system_pods(manifest)
     if has_own and any(are_generated):
         return [
-            f"you have the generated nodes of {GENERATED_SIZE} beside those of the manifests (--nodes 0 leaves them out)",
+            f"you have the generated nodes of {GENERATED_SIZE} beside those of the manifests ({WITHOUT_GENERATED})",
             NO_SYSTEM_PODS + exception,
         ]
     clause = EMPTY_GENERATED_NODES if are_generated and all(are_generated) else NO_SYSTEM_PODS

@@ -5,9 +5,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.problems import merge_script_notices
 from kubesim.observe.flow import Flow, Step, flow_section
-from kubesim.observe.waits.pods import ZONES_HINT, without_preemption
+from kubesim.observe.waits.pods import without_preemption
 from kubesim.observe.waits.workloads import SHORTFALL
 from kubesim.report import Report, Section
 from kubesim.report.units import duration, format_count
@@ -72,7 +73,7 @@ def _wait_rows(waits: Sequence[Object]) -> list[tuple[str, int, str]]:
     for wait in waits:
         text = wait["waits_for"]
         if "causes" in wait:
-            text = without_preemption(text.removesuffix(ZONES_HINT))
+            text = without_preemption(text)
             causes = _causes(wait)
             first = first_by_obstacle.setdefault((text, obstacle_key(causes)), wait)
             if first is not wait:
@@ -153,7 +154,7 @@ def _run_statistics(result: Object) -> Iterator[tuple[str, str]]:
     yield "API writes", f"{result['write_count']:,}, of which {events:,} record Events"
     routine_kinds = Counter(each["object"].partition(" ")[0] for each in result["waits"] if each.get("is_routine"))
     if idle_count := routine_kinds["HorizontalPodAutoscaler"]:
-        yield "autoscalers", f"{idle_count:,} without metrics, so the replicas stay as they are; see --demand"
+        yield "autoscalers", f"{idle_count:,} without metrics, so the replicas stay as they are; see {spell_option('--demand')}"
     if result.get("faults"):
         yield "faults", ", ".join(f"{count:,} {kind}" for kind, count in result["faults"].items())
     if "wall_seconds" in result:

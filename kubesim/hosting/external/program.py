@@ -111,7 +111,8 @@ class ExternalProgram(MonitoredProgram):
 
     def startup_timeout_error(self) -> Error:
         """Kill a program that has not begun its work in time, and return the error to raise."""
-        return self.failure(f"did not start, or hangs: it {self.first_request} within {self.timeout:g} s (timeout=, --timeout)")
+        advice = f"see {spell_option('--timeout')}"
+        return self.failure(f"did not start, or hangs: it {self.first_request} within {self.timeout:g} s; {advice}")
 
     def on_clock_lost(self) -> None:
         """Handle a process that no longer responds on the clock's socket. If the program is a script, it may start another process."""

@@ -4,7 +4,7 @@ A command runs once, when it starts, and sees the files as they are then. Its wr
 """
 
 from kubesim.api.meta import PLACEHOLDER_ANNOTATION, annotations_of
-from kubesim.api.problems import Problem
+from kubesim.api.problems import SCRIPT_NOT_FOLLOWED, Problem
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kubelet.commands import UNKNOWN, CommandRun, Follower
 from kubesim.kubelet.facts import INIT, Command
@@ -47,7 +47,7 @@ def run_command(worker: PodContext, container: Container, command: Command) -> C
     if run.guessed_word and DECIDING_SETTINGS.isdisjoint(worker.behaviour.of(parsed.name).explicit_settings):
         word = run.guessed_word[:40]
         text = f'container "{parsed.name}": a script is not followed from `{word}` on, so a failure after that would not show'
-        problem = Problem(f"Pod {worker.namespace}/{worker.name}", text, code="script-not-followed")
+        problem = Problem(f"Pod {worker.namespace}/{worker.name}", text, code=SCRIPT_NOT_FOLLOWED, subject=parsed.name)
         worker.node.kubelets.warn_once((problem.code, *command.words), problem)  # all Pods that run this script share the warning
     return run
 

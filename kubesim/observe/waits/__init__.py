@@ -6,6 +6,8 @@ Pods that have the same owner and wait for the same reason are merged into one e
 
 from collections.abc import Collection, Iterable, Mapping
 
+from kubesim.api.problems import ONLY_CLAIMS
+from kubesim.errors import CodedText
 from kubesim.observe.waits.claims import claim_names, claim_waits
 from kubesim.observe.waits.pods import pod_reason, pod_waits, reason_of
 from kubesim.observe.waits.wait import Diagnoser, Lister, Wait, name_of
@@ -75,11 +77,12 @@ def pod_cause(
     (wait,), _ = pod_waits(objects_with_one_pod, drivers, (), _kubelet_reasons(kubelet_messages))
     is_schedulers_message = reason.kind in ("scheduler", "node") and wait.waits_for == reason.text
     causes = [] if is_schedulers_message else [wait.waits_for]
+    code = "" if causes else ONLY_CLAIMS
     if claims := claim_names(pod):
         causes += [
             f"{each.object}, which waits for {each.waits_for}" for each in claim_waits(objects, controllers) if each.object in claims
         ]
-    return "; and for ".join(causes)
+    return CodedText(code, "; and for ".join(causes))
 
 
 def _kubelet_reasons(kubelet_messages: Iterable[tuple[str, str]]) -> dict[str, str]:

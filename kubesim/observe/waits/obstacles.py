@@ -7,7 +7,7 @@ from typing import NamedTuple
 from kubesim.api.meta import controller_of, name_of
 from kubesim.api.resources import pod_requests
 from kubesim.observe.waits.wait import Diagnoser
-from kubesim.scheduler.pending import PendingCause, describe
+from kubesim.scheduler.pending import PendingCause, describe, obstacle_key
 from kubesim.types import Object
 
 DIAGNOSES_MAX = 100  # each costs O(nodes), and a trace can leave thousands of Pods without an owner pending
@@ -48,15 +48,12 @@ class ObstacleFinder:
 
     def _diagnose_groups(self, groups: list[list[Object]]) -> list[Obstacle]:
         """Diagnose one Pod of each group, and merge the groups that have the same blocking causes."""
-        by_wording: dict[str, Obstacle] = {}
+        by_key: dict[object, Obstacle] = {}
         for group in groups:
             causes = tuple(self._diagnose(_representative(group)))
-            text = describe(each for each in causes if each.blocks)
-            # The claims data-db-0 and data-db-1 have the same obstacle if only their names differ.
-            wording = text.replace(name_of(group[0]), "")
-            obstacle = by_wording.setdefault(wording, Obstacle([], causes))
+            obstacle = by_key.setdefault(obstacle_key(causes), Obstacle([], causes))
             obstacle.pods.extend(group)
-        return list(by_wording.values())
+        return list(by_key.values())
 
 
 def _representative(pods: list[Object]) -> Object:

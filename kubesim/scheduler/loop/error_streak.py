@@ -12,11 +12,13 @@ from collections.abc import Callable
 
 from kubesim._core.scheduler.outcomes import Outcomes
 from kubesim._core.scheduler.waiting import GONE, QueuedPod
+from kubesim.errors import CodedText
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import HOUR
 from kubesim.scheduler.framework.missing_state import MissingState
 from kubesim.scheduler.runtime.framework import Framework
 
+SCHEDULER_ERROR = "scheduler-error"  # the code of the warning
 ERRORS_MAX = 3000
 STREAK_NS_MAX = HOUR
 
@@ -74,6 +76,6 @@ class ErrorStreak:
             return []
         text = f"the scheduler failed with an error for Pod {self._last_pod.info.key}: {self._last_message}"
         if self.is_from_profile:
-            return [f"{text}; enable the plugin at preFilter and preScore too, or disable it at multiPoint"]
+            return [CodedText(SCHEDULER_ERROR, f"{text}; enable the plugin at preFilter and preScore too, or disable it at multiPoint")]
         has_left_queue = self._last_pod.place == GONE
-        return [] if has_left_queue else [text]
+        return [] if has_left_queue else [CodedText(SCHEDULER_ERROR, text)]

@@ -40,6 +40,7 @@ class PendingCause:
         kind: ``resources``, ``labels``, ``taint``, ``host-port``, ``pod-affinity``, ``spread``, ``volume``, ``volume-in-use`` or
             ``node-state``.
         asks: What the Pod asks for, such as "requests 37Gi of memory".
+        asks_without_name: If ``asks`` names a claim, the same without that name, and otherwise empty.
         offers: What the nodes offer, such as "the most that any node has free is 32Gi".
         field: The field of the Pod that differs, such as ``spec.nodeSelector``.
         key: The entry of that field: a resource, a label, a taint's key, a port, a topology key or a claim. It may be empty.
@@ -53,6 +54,7 @@ class PendingCause:
 
     kind: str
     asks: str
+    asks_without_name: str = ""
     offers: str
     field: str
     key: str = ""
@@ -112,15 +114,15 @@ def describe_with_advice(causes: Sequence[PendingCause], subject: str = "It", se
     return separator.join(filter(None, parts))
 
 
-def obstacle_key(causes: Iterable[PendingCause]) -> tuple[tuple[str, ...], ...]:
+def obstacle_key(causes: Iterable[PendingCause]) -> tuple[object, ...]:
     """Return a value that is equal for Pods that are blocked alike, and get the same advice. The names of their claims may differ."""
 
-    def wording(cause: PendingCause) -> tuple[str, ...]:
-        if cause.kind != VOLUME:
-            return cause.asks, cause.offers, cause.field, cause.hint
-        return cause.asks.removeprefix(f"uses the claim {cause.key}"), cause.offers, cause.hint.replace(f" {cause.key}", " ")
+    def key(cause: PendingCause) -> tuple[object, ...]:
+        if cause.asks_without_name:  # its hint follows from these two, and may name the claim too
+            return cause.asks_without_name, cause.offers, bool(cause.hint)
+        return cause.asks, cause.offers, cause.field, cause.hint
 
-    return tuple(wording(each) for each in causes if each.blocks)
+    return tuple(key(each) for each in causes if each.blocks)
 
 
 def blocking_first(causes: Iterable[PendingCause]) -> list[PendingCause]:

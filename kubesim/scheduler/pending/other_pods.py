@@ -17,6 +17,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.node_labels import HOSTNAME, ZONE
 from kubesim.api.selectors import selector_of
 from kubesim.report.units import format_count
@@ -100,7 +101,7 @@ def _hard_constraints(pod: PodInfo, plugin: PodTopologySpread) -> list[HardDomai
 
 def _explain_missing_key(nodes: RemainingNodes, domains: HardDomains, rows: Ints) -> PendingCause:
     key = domains.constraint.key
-    option = " (--zones N for generated nodes)" if key == ZONE else ""
+    option = f" ({spell_option('--zones N')} for generated nodes)" if key == ZONE else ""
     return PendingCause(
         kind=SPREAD,
         asks=f"has a topology spread constraint over {key}",

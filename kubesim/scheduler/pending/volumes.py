@@ -40,8 +40,9 @@ VOLUMES = "persistentvolumes"
 
 def _claim_cause(name: str, detail: str, offers: str, hint: str) -> PendingCause:
     """Return a cause that reads "It uses the claim {name}, {detail}; {offers}." The ``hint`` says what to change."""
-    asks = f"uses the claim {name}, {detail}" if detail else f"uses the claim {name}"
-    return PendingCause(kind=VOLUME, asks=asks, offers=offers, field=FIELD, key=name, hint=hint)
+    clause = f", {detail}" if detail else ""
+    asks = f"uses the claim {name}{clause}"
+    return PendingCause(kind=VOLUME, asks=asks, asks_without_name=f"uses a claim{clause}", offers=offers, field=FIELD, key=name, hint=hint)
 
 
 def check_claims(nodes: RemainingNodes, pod: PodInfo, plugin: Plugin) -> None:
@@ -175,9 +176,9 @@ def check_exclusive_use(nodes: RemainingNodes, pod: PodInfo, plugin: Plugin) -> 
         users = nodes.users_of(name)
         if not users:
             continue
-        asks = f"uses the claim {name}, which is ReadWriteOncePod"
         hint = "give each Pod a volume of its own, or use a new claim with ReadWriteMany"
-        nodes.block(in_use_cause(asks=asks, offers=f"a Pod of {workloads_of(users)} uses it already", key=name, hint=hint))
+        cause = _claim_cause(name, "which is ReadWriteOncePod", f"a Pod of {workloads_of(users)} uses it already", hint)
+        nodes.block(in_use_cause(asks=cause.asks, asks_without_name=cause.asks_without_name, offers=cause.offers, key=name, hint=hint))
 
     def explain_disk(name: str, rows: Ints) -> PendingCause:
         offers = f"another Pod has that disk on {nodes.each_of(rows)}"

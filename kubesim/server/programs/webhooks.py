@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from kubesim.api.crd.conversion import webhook_client_config
-from kubesim.api.problems import Problem
+from kubesim.api.problems import WEBHOOKS_NOT_CALLED, Problem
 from kubesim.apiserver.dynamic.simulated import ADDRESS
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
@@ -172,7 +172,7 @@ class ProgramWebhooks(OutboundInterceptor):
         problems = [*silent_webhook_problems(self._server, name, self._operator.listens_on)]
         if DEFAULT_PORT in self._operator.listening_ports() and not any(map(self.serves, configured_webhooks(self._server))):
             message = f"{name} listens on port {DEFAULT_PORT}, but no webhook of the scenario leads there"
-            problems.append(Problem(name, message, code="webhooks-not-called"))
+            problems.append(Problem(name, message, code=WEBHOOKS_NOT_CALLED, subject=name))
         return problems
 
     def _send(self, request: OutboundRequest, done: Done) -> asyncio.Task[None]:

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
+from kubesim._base.spelling import spell_option
 from kubesim.results import Results, Table
 from kubesim.results.accounting import READ, accounting, input_summary, totals_row
 from kubesim.studies.compare.custom_metrics import RUN_INPUT
@@ -13,7 +14,7 @@ if TYPE_CHECKING:
 
 SAME_JOBS = (
     "Every seed replayed the same jobs, so this holds for these jobs only. To test it on others, let each seed draw a part of the trace: "
-    "--slice, with a length such as 1d or 100jobs (slice= in Python)."
+    f"{spell_option('--slice')}, with a length such as 1d or 100jobs."
 )
 
 

@@ -15,6 +15,7 @@ A ``Row`` has the figures of one metric for one variant. These are its main keys
 from collections.abc import Mapping, Sequence
 from math import ceil, inf, log10
 
+from kubesim._base.spelling import spell_option
 from kubesim.report import Cell, Section
 from kubesim.report.units import format_count
 from kubesim.results import Table
@@ -30,7 +31,8 @@ COLOURS = {"better": "good", "worse": "bad"}  # the style of a cell, by verdict
 VARIANT_COLUMNS_MAX = 4
 OVERVIEW_METRICS_MAX = 4
 NO_SPREAD = "no spread"  # stands in a cell in place of the confidence interval
-NO_SPREAD_NOTE = f'"{NO_SPREAD}": no seed varies this metric, so it has no interval; --slice and --shuffle-nodes vary the input.'
+VARYING_OPTIONS = f"{spell_option('--slice')} and {spell_option('--shuffle-nodes')}"
+NO_SPREAD_NOTE = f'"{NO_SPREAD}": no seed varies this metric, so it has no interval; {VARYING_OPTIONS} vary the input.'
 
 
 def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: int) -> list[Section]:
@@ -55,7 +57,7 @@ def _metrics_table(title: str, rows_by_metric: Mapping[str, list[Row]], names: l
     cells = {describe(metric).label: list(map(_cell, rows)) for metric, rows in rows_by_metric.items()}
     text = f"Means of {format_count(seed_count, 'seed')}, with the difference from {baseline_name}, "
     text += "and the paired 95 % confidence interval of that difference, or of the ratio (×)."
-    if any(NO_SPREAD in cell.note for each in cells.values() for cell in each):
+    if any(_has_no_spread(row) for rows in rows_by_metric.values() for row in rows):
         text += f" {NO_SPREAD_NOTE}"
     return Section(title, ("metric", *names), [(label, *each) for label, each in cells.items()], text)
 
@@ -67,7 +69,7 @@ def _overview(shown: Mapping[str, Sequence[Row]], seed_count: int) -> Section:
     rows = [(own_rows[0]["variant"], *map(_short_cell, own_rows)) for own_rows in by_variant]
     text = f"Means of {format_count(seed_count, 'seed')}, with the change from the baseline; ~ marks one that may be noise."
     if all(row["varies"] is False for metric in metrics for row in shown[metric]):
-        text += " No seed varies these metrics; see --slice and --shuffle-nodes."
+        text += f" No seed varies these metrics; see {VARYING_OPTIONS}."
     return Section("Overview", ("variant", *(describe(metric).label for metric in metrics)), rows, text)
 
 
@@ -112,7 +114,7 @@ def _cell(row: Row) -> Cell:
     if row["verdict"] in ("same", NOT_COMPARABLE):
         return Cell(text, row["verdict"])
     margin = ""
-    if row["varies"] is False and row["verdict"] != TOO_FEW_FAILURES:
+    if _has_no_spread(row):
         margin = f", {NO_SPREAD}"
     elif row["ratio_low"] is not None:
         margin = f", ×{_interval(row['ratio_low'], row['ratio_high'])}"
@@ -121,6 +123,11 @@ def _cell(row: Row) -> Cell:
     sign = "-" if row["difference"] < 0 else "+"
     note = f"{sign}{format_value(abs(row['difference']))}{margin}, {row['verdict']}".replace("%", "pp")
     return Cell(text, note, COLOURS.get(row["verdict"], ""))
+
+
+def _has_no_spread(row: Row) -> bool:
+    """Return whether the cell of a row shows a difference that is the same for all seeds."""
+    return row["difference"] is not None and row["varies"] is False and row["verdict"] not in ("same", NOT_COMPARABLE, TOO_FEW_FAILURES)
 
 
 def _interval(low: float, high: float) -> str:

@@ -35,12 +35,13 @@ class Measure(NamedTuple):
     label: str
     unit: str = ""
     resolution: float = 1
+    own_label: str = ""  # for a sentence, if ``label`` refers to the row above it
 
 
 MEASURES = {
     "job_pod_wait_seconds": Measure("mean wait of a Job's Pod", " s"),
     "other_pod_wait_seconds": Measure("mean wait of other Pods", " s"),
-    "time_to_ready_seconds": Measure("their mean time to Ready", " s"),
+    "time_to_ready_seconds": Measure("their mean time to Ready", " s", own_label="mean time to Ready"),
     "pods_created": Measure("Pods created"),
     "pods_finished": Measure("Pods finished"),
     "pods_waiting": Measure("Pods waiting at the end"),
@@ -155,7 +156,8 @@ class Agreement:
         for run in (*shorter, *longer):
             reasons |= run.get(f"{row['measure']}_reasons") or {}
         side, place = ("above", "recording") if is_above else ("below", "replay")
-        gap = f"The recorded {_label(row).removeprefix('their ')} is {side} the range, {number(row['error'])} s from the mean."
+        label = MEASURES[row["measure"]].own_label or _label(row)
+        gap = f"The recorded {label} is {side} the range, {number(row['error'])} s from the mean."
         return f"{gap} {workload} accounts for {number(gaps[workload])} s: in the {place}, its Pod {reasons[workload]}."
 
     def section(self) -> Section:

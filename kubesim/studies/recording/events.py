@@ -162,7 +162,8 @@ class _Log:
                 first_problem = first_problem or problem
         except (Unreadable, ManifestError) as error:
             if is_named and self._event_count == count_before:
-                raise ValueError(f"{file.name}: {str(error).removeprefix(file.name + ': ')}") from None
+                is_located = isinstance(error, ManifestError)
+                raise ValueError(str(error) if is_located else f"{file.name}: {error}") from None
             self._notes.add("the rest of a damaged file is left out", file.name)
         has_events = self._event_count > count_before
         if first_problem and has_events:

@@ -124,7 +124,7 @@ class ReplayConfig(ClusterConfig):
         if isinstance(self.queue, Allocator):
             has_independent_pods_J = ~columns.trace.gang_J & (columns.trace.size_J > 1)
             jobs = has_independent_pods_J.nonzero()[0].tolist()
-            warnings = [f"{player.first_of(jobs)} has independent Pods, which an allocator runs as a gang"] if jobs else []
+            warnings: list[str] = [player.warning_of(jobs, "has independent Pods, which an allocator runs as a gang")] if jobs else []
             return Queues(columns, attach_allocator(player, columns, self.queue, self, interference), warnings)
         quota = None
         warnings = []

@@ -1,16 +1,12 @@
 """``FirstWarnings``: a stepped replay may play thousands of runs, and passes on each of their warnings once."""
 
-import re
 from collections.abc import Iterable
 
+from kubesim.errors import code_of
 from kubesim.report.input_warnings import issue_warnings
+from kubesim.workload.traces.tables.headers import UnknownColumns
 
 WARNINGS_MAX = 100
-# What differs between two warnings of one cause: a job's name, a remark in brackets, and a number with its noun and verb.
-# A name in quotes, such as a column's, is matched first and stays.
-PARTICULARS = re.compile(
-    r"""((?<!\w)'[^'\d][^']*')|\bjob \S+| ?\([^)]*\)|\d[\d,.]*(?: (?:row|job|Pod|time)s?)?(?: (?:has|have|is|are)\b)?"""
-)
 
 
 class FirstWarnings:
@@ -22,7 +18,14 @@ class FirstWarnings:
     def give(self, texts: Iterable[str]) -> None:
         """Warn of the new causes."""
         for text in texts:
-            cause = PARTICULARS.sub(r"\1", text)
+            cause = _cause_of(text)
             if cause not in self._causes and len(self._causes) < WARNINGS_MAX:
                 self._causes.add(cause)
                 issue_warnings([text])
+
+
+def _cause_of(warning: str) -> str:
+    """Return what is equal for the warnings of one cause. One without a code has the same words in every run."""
+    if isinstance(warning, UnknownColumns):  # a later trace may have other columns
+        return warning.message
+    return code_of(warning) or str(warning)

@@ -25,7 +25,7 @@ from kubesim._base.spelling import spell_option
 from kubesim._core.replay.feed import SETBACKS_MAX, JobFeed
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import with_metadata
-from kubesim.errors import warn_caller
+from kubesim.errors import CodedText, warn_caller
 from kubesim.kernel.time import DAY
 from kubesim.report.units import format_count
 from kubesim.results import Results
@@ -330,34 +330,36 @@ class Player(JobFeed):
         if until_ns is None and not self.done:
             yield from self._unfinished_warnings()
         if self.abandoned:
-            yield f"{self.first_of(self.abandoned)} was interrupted {SETBACKS_MAX:,} times in a row without saving work, and was given up"
+            yield self.warning_of(self.abandoned, f"was interrupted {SETBACKS_MAX:,} times in a row without saving work, and was given up")
         if until_ns is None and (blocked := self.blocked_jobs()):
-            yield f"{self.first_of(blocked)} did not start, because a job that it comes after did not end"
+            yield self.warning_of(blocked, "did not start, because a job that it comes after did not end")
         if self.dead_end_count:
             times = format_count(self.dead_end_count, "time")
-            yield f"the nodes chosen for the first Pods of a gang left no room for the others, so the scheduler placed it ({times})"
+            cause = "the nodes chosen for the first Pods of a gang left no room for the others"
+            yield CodedText("dead-ends", f"{cause}, so the scheduler placed it ({times})")
 
     def _unfinished_warnings(self) -> Iterator[str]:
         """Yield the reasons why a run without a time limit has left jobs unfinished."""
         unfinished = format_count(self.trace.job_count - self.ended_count, "job")
         if self.next_event_ns >= 0 and max(self.next_event_ns, self.now_ns) >= TIMEOUT_NS:
-            yield f"the run stopped at its limit of 100 years, and {unfinished} had not ended"
+            yield CodedText("clock-limit", f"the run stopped at its limit of 100 years, and {unfinished} had not ended")
         advice = f"to run on, set its length with {spell_option('--until')}"
         if self._has_endless_errors:
             errors = f"{self.scheduler.errors.count:,} errors of the scheduler in a row"
-            yield f"the run stopped after {errors}, and {unfinished} had not ended; {advice}"
+            yield CodedText("endless-errors", f"the run stopped after {errors}, and {unfinished} had not ended; {advice}")
         elif self.has_futile_launches:
             cause = "node after node expired or was not ready in time"
-            yield f"the run stopped because {cause}, and {unfinished} had not ended; {advice}"
+            yield CodedText("futile-launches", f"the run stopped because {cause}, and {unfinished} had not ended; {advice}")
         elif self.is_over:  # jobs are left, so it was the limit on futile failures that ended the run
-            yield f"the run stopped after {FUTILE_FAILURES_MAX:,} failures during which no job with an end ran; {unfinished} had not ended"
+            failures = f"{FUTILE_FAILURES_MAX:,} failures during which no job with an end ran"
+            yield CodedText("futile-failures", f"the run stopped after {failures}; {unfinished} had not ended")
         if self._endless_deferral is not None:
             job, plugin = self._endless_deferral
-            yield f"{self.first_of([job])} did not start: the plugin {plugin} has rejected it for {DEFERRAL_DAYS_MAX} days; {advice}"
+            yield self.warning_of([job], f"did not start: the plugin {plugin} has rejected it for {DEFERRAL_DAYS_MAX} days; {advice}")
         if self.speeds is not None and (idle := self.speeds.jobs_at_rest()):
-            yield f"{self.first_of(idle)} did not end, because its speed stayed at 0"
+            yield self.warning_of(idle, "did not end, because its speed stayed at 0")
         if self.faults is not None and (stranded := self._jobs_without_power()):
-            yield f"{self.first_of(stranded)} did not end: it has a node, but does not run there, as when that has no power"
+            yield self.warning_of(stranded, "did not end: it has a node, but does not run there, as when that has no power")
 
     def _jobs_without_power(self) -> set[int]:
         """Return the jobs that are meant to end and have all Pods of a unit on nodes, but do not work there."""
@@ -370,11 +372,11 @@ class Player(JobFeed):
                 jobs.add(self.trace.job_P.item(unit))
         return jobs
 
-    def first_of(self, jobs: Collection[int]) -> str:
-        """Describe the first of some jobs for a warning, as in ``jobs.csv:7: job train (and 2 more)``."""
+    def warning_of(self, jobs: Collection[int], problem: str, details: str = "") -> CodedText:
+        """Return a warning such as ``jobs.csv:7: job train (and 2 more) did not end``. Only ``details`` may vary for one cause."""
         first = min(jobs)
         more = f" (and {len(jobs) - 1:,} more)" if len(jobs) > 1 else ""
-        return f"{self.trace.location(first)}: job {self.trace.job_name(first)}{more}"
+        return CodedText(problem, f"{self.trace.location(first)}: job {self.trace.job_name(first)}{more} {problem}{details}")
 
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node."""

@@ -7,14 +7,13 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.api.problems import Problem
 from kubesim.api.reading.files import load_documents
 from kubesim.cluster.config import ClusterConfig
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.modes import ConfigChecks
 from kubesim.studies.replay.reuse import Setup
 from kubesim.studies.workload import Workload, check_option_names, read_workload
-from kubesim.workload.node_sources import GeneratedNodes, make_nodes
+from kubesim.workload.node_sources import GeneratedNodes, make_nodes, node_problem
 from kubesim.workload.pools import describes_pools
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.trace import Trace
@@ -46,7 +45,7 @@ class RunFactory:
 
     def _read_nodes(self, nodes: Any, may_be_pools: bool) -> Any:
         def warn(text: str) -> None:
-            self._node_warnings.append(str(Problem("nodes", text.removeprefix("nodes: "))))
+            self._node_warnings.append(str(node_problem(text)))
 
         if nodes is None or isinstance(nodes, int) or (may_be_pools and describes_pools(nodes)):
             return _copied(nodes)

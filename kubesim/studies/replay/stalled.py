@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.autoscaler.history import ROUNDS_MAX
+from kubesim.errors import CodedText
 from kubesim.kernel.time import format_duration
 from kubesim.report.units import format_count
 from kubesim.results.attempts import State
@@ -98,9 +99,12 @@ class StallDetector:
         """Yield a warning about stalled Pods, and one about pending Pods for which the autoscaler cannot provide a node."""
         if self._first_stalled_job:
             yield (
-                f"{self._first_stalled_job}, but nodes expire sooner, so it starts again and again and never finishes "
-                f"({format_count(len(self._stalled_pods), 'Pod')}). The run does not wait for such Pods; "
-                "raise the NodePool's expireAfter (720h by default), or set it to Never"
+                CodedText(
+                    "expiring-nodes",
+                    f"{self._first_stalled_job}, but nodes expire sooner, so it starts again and again and never finishes "
+                    f"({format_count(len(self._stalled_pods), 'Pod')}). The run does not wait for such Pods; "
+                    "raise the NodePool's expireAfter (720h by default), or set it to Never",
+                )
             )
         pending = self._autoscaler.view.pending
         if pending and not self._autoscaler.history.diagnosis:  # a diagnosis means that the autoscaler is paused for flapping
@@ -108,4 +112,7 @@ class StallDetector:
             reason, is_refusal = self._autoscaler.why_no_node(oldest)
             waits_for_ever = self._player.kernel.is_idle and not self._player.has_time_limit
             if is_refusal or waits_for_ever:
-                yield f"Pod {oldest.info.key} is pending at the end ({format_count(len(pending), 'such Pod')}), and {reason}"
+                yield CodedText(
+                    "pending-without-node",
+                    f"Pod {oldest.info.key} is pending at the end ({format_count(len(pending), 'such Pod')}), and {reason}",
+                )

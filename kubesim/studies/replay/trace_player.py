@@ -15,6 +15,7 @@ from kubesim.api.meta import labels_of
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import PAUSED_AUTOSCALER, Cluster, NotConverged
 from kubesim.cluster.plane.assemble import LocalControlPlane
+from kubesim.errors import CodedText
 from kubesim.faults.injector import Injector
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.observe.listener import WriteListener
@@ -115,7 +116,11 @@ class ClusterPlayer(Player, TraceFeed):
             notes.append(PLUGINS_KEEP_STATE)
         if store.quota_rejected:
             first_location = self._location(store.quota_rejected[0])
-            notes.append(f"a ResourceQuota still refuses {len(store.quota_rejected):,} Pods, the first at {first_location}")
+            notes.append(
+                CodedText(
+                    "refused-by-quota", f"a ResourceQuota still refuses {len(store.quota_rejected):,} Pods, the first at {first_location}"
+                )
+            )
         if self.speeds is not None and (scripted := self._containers.scripted):
             pods = f"{format_count(len(scripted), 'Pod')}, the first at {self._location(min(scripted))}"
             notes.append(f"speed has no effect on Pods whose containers, annotations or model decide how long they run ({pods})")

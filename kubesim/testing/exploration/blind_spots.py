@@ -14,6 +14,7 @@ Five blind spots are recognized in the writes of the run without faults:
 
 from collections.abc import Container, Iterable, Iterator
 
+from kubesim._base.spelling import spell_option
 from kubesim.api import meta
 from kubesim.testing.exploration.edits.samples import defined_resources
 from kubesim.testing.exploration.state import State
@@ -29,7 +30,7 @@ def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[s
     trace = state.trace
     custom_resources = defined_resources(state)
     if kinds := _kinds(each for each in trace.scenario_writes if each.resource in custom_resources):
-        yield "edits", f"whether an edit of any field is applied in full ({kinds}); search with --edits (edits=True)"
+        yield "edits", f"whether an edit of any field is applied in full ({kinds}); search with {spell_option('--edits')}"
     work = [each for each in trace.controller_writes if not each.is_bookkeeping]  # without the operator framework's own writes
     if writes := ", ".join(dict.fromkeys(f"{each.verb} {each.obj['kind']}" for each in work)):
         yield "result", f"whether the run without faults does all it should ({writes}); assert that in the scenario"

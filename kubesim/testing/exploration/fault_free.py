@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import zip_longest
 
+from kubesim._base.spelling import spell_option
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, OperatorError
 from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import causes, oracles, programs
@@ -113,7 +114,7 @@ def _check_controllers_did_work(run: Run, warnings: dict[str, str]) -> list[Find
     is_called = any(Capability.CALLED_DIRECTLY in each.capabilities for each in run.controllers)
     if not run.trace.controller_writes and not run.trace.commands and not is_called and not run.setup.accepts_idle:
         patience = max(each.patience for each in run.controllers)
-        sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
+        sleeps = f"it sleeps for longer than {spell_option('--patience')}, which is {patience:g} s, " if patience else ""
         details = run.cluster.supervisor.errors() + "".join(each.hints() for each in run.controllers)
         details += "".join(f"\nhint: {each}" for each in programs.silent_webhooks(run))
         raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{details}")

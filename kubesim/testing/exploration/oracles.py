@@ -10,7 +10,7 @@ surplus.
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from kubesim.api import meta
@@ -39,10 +39,10 @@ def combined(findings: Iterable[Finding]) -> Finding | None:
     return found[0]._replace(places=[place for each in found for place in each.places]) if found else None
 
 
-def find_stuck(state: State) -> Iterator[Finding]:
-    """Find each object that is stuck terminating on a finalizer."""
+def find_stuck(state: State, excused: Collection[str] = ()) -> Iterator[Finding]:
+    """Find each object that is stuck terminating on a finalizer other than the ``excused`` ones."""
     for obj in state.objects_by_uid.values():
-        if meta.is_terminating(obj) and meta.finalizers_of(obj) and not state.ignore.ignores_object(obj):
+        if meta.is_terminating(obj) and set(meta.finalizers_of(obj)).difference(excused) and not state.ignore.ignores_object(obj):
             finalizers = ", ".join(meta.finalizers_of(obj))
             yield finding_about(state, obj, "terminating", f"{display_name(obj)} is stuck terminating on the finalizer {finalizers}")
 

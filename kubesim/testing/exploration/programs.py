@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 
+from kubesim.api.problems import WEBHOOKS_NOT_CALLED
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, SILENT_WEBHOOK, Capability, Program
 from kubesim.kernel.durations import Nanoseconds
@@ -27,8 +28,8 @@ def caveats(run: Run) -> dict[str, str]:
         for warning in run.cluster.warnings:
             if warning.code == "date":
                 warnings["date"] = f"{warning.source} runs on the real clock, and start_time gives the cluster another date"
-            if warning.code == "webhooks-not-called":
-                warnings[f"webhooks-not-called/{warning.source.rpartition(' ')[2]}"] = f"{warning.source} is not served by the operator"
+            if warning.code == WEBHOOKS_NOT_CALLED:
+                warnings[f"webhooks-not-called/{warning.subject}"] = f"{warning.source} is not served by the operator"
     return warnings
 
 

@@ -15,6 +15,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property, partial
+from typing import Any
 
 from kubesim.drive.deadline import TimeIsUp
 from kubesim.faults.api import INTERNAL, LOST_ANSWER, READS, WRITES
@@ -108,7 +109,7 @@ class RunChecker(Subject):
     def prioritize(self, plans: Sequence[Plan]) -> list[Plan]:
         return priorities.likeliest_first(without_repeats(plans, self.reference.state), self.trace)
 
-    def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
+    def conclude(self, coverage: Coverage, checked: Collection[Any], has_time: bool) -> None:
         coverage.unchecked = dict(blind_spots(self.reference.state, children.repaired_uids(self.trace, {*checked}))) | coverage.unchecked
         if self.trace.kopf.split_spans:  # the operator framework kopf has patched an object and its status separately
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]

@@ -24,7 +24,7 @@ class Evidence(NamedTuple):
         is_reached: Whether each fault has hit where it was planned.
         is_compared: Whether the checks ran to their end.
         warnings: What is worth knowing, and is no failure.
-        checked: Names for ``Subject.conclude``, of what this run has shown to work.
+        checked: Names or notes for ``Subject.conclude``, of what this run has shown to work.
         extensions: Plans with one more fault, from this run's own requests, so that they reach the code of recovery.
         retry_extensions: Further such plans, whose added fault hits the first attempt to recover.
         edit_outcome: What has become of an edit or a history, as ``Coverage`` counts it. Empty for a fault.
@@ -41,7 +41,7 @@ class Evidence(NamedTuple):
     is_reached: bool = False
     is_compared: bool = False
     warnings: Sequence[Finding] = ()
-    checked: Collection[str] = ()
+    checked: Collection[Any] = ()
     extensions: Sequence[Plan] = ()
     retry_extensions: Sequence[Plan] = ()
     edit_outcome: str = ""
@@ -86,7 +86,7 @@ class Subject(Protocol):
     def run(self, plan: Plan) -> Evidence:
         """Run the scenario with these faults, and check it."""
 
-    def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
+    def conclude(self, coverage: Coverage, checked: Collection[Any], has_time: bool) -> None:
         """After the last run, add to ``coverage`` what the search could not check.
 
         ``checked`` is the union of ``Evidence.checked`` of all runs. ``has_time`` says whether further runs may be made for this.

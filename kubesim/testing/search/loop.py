@@ -27,7 +27,17 @@ from kubesim.testing.console import console
 from kubesim.testing.search.contract import Subject
 from kubesim.testing.search.exits import ExitCounts
 from kubesim.testing.search.findings import Findings
-from kubesim.testing.search.plan import CHILD_KINDS, EDIT_KINDS, HISTORY_TEXTS, Plan, Replay, encode, first_of_each_form, moved_plans
+from kubesim.testing.search.plan import (
+    CHILD_KINDS,
+    DELETION,
+    EDIT_KINDS,
+    HISTORY_TEXTS,
+    Plan,
+    Replay,
+    encode,
+    first_of_each_form,
+    moved_plans,
+)
 from kubesim.testing.search.report import MISSING_WATCH, Coverage, InconclusiveWarning, NoVerdict, Violation, warning_text
 from kubesim.testing.search.selection import Selection
 from kubesim.testing.search.status import status
@@ -118,7 +128,7 @@ class _Search:
         self._findings = Findings(options.accept)
         # A missing watch of a child waits for the other faults. If one of them loses that child, it is one finding, under that name.
         self._postponed: list[Violation] | None = None
-        self._checked: set[str] = set()  # what the runs have shown to work, in the subject's own terms, for ``Subject.conclude``
+        self._checked: set[Any] = set()  # what the runs have shown to work, in the subject's own terms, for ``Subject.conclude``
         self._planned_run_count = 1  # the total for the progress display; a replay starts with one run
         self._confirm_determinism = cache(self._repeat_fault_free)  # cached, so that only the first call repeats the run
         self._exits = ExitCounts()
@@ -170,7 +180,9 @@ class _Search:
         findings = self._findings.distinct()
         for violation, plans in findings.items():
             self._coverage.failed[violation.name] = len(plans)
-            violation.edits = sorted({str(fault) for plan in plans for fault in plan if fault.kind in EDIT_KINDS})
+            edits = {fault for plan in plans for fault in plan if fault.kind in EDIT_KINDS}
+            violation.edits = sorted(set(map(str, edits)))
+            violation._edited_fields = {each.resource or DELETION for each in edits}
             if any(self._findings.omissions[plan] != violation._omission for plan in plans):
                 violation._omission = ""  # it does not hold for all of these edits
         return Violation.of_all([*findings], self._coverage) if findings else None

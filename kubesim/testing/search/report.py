@@ -14,7 +14,9 @@ from dataclasses import dataclass, field
 from textwrap import fill, indent, shorten
 from typing import NamedTuple
 
+from kubesim._base.spelling import spell_option
 from kubesim.errors import PicklableError
+from kubesim.testing.console import console
 from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.naming import Place, identity_of
 from kubesim.testing.search.plan import DELETION, EDIT_KINDS, Plan, encode
@@ -24,7 +26,6 @@ DIFFERENCES_SHOWN_MAX = 8
 GROUP_SIZE_MIN = 3  # a report points out that findings have a common trait if this many have it
 REPORT_LINES_MAX = 100  # a longer report of several findings gives their brief texts
 WIDTH = 100
-ACCEPT_ADVICE = "  if that is intended: "
 MISSING_WATCH = "missing-watch"
 # The oracles that a correct operator can fail if it runs as an external process (a program) and is merely slow.
 TIMING_SENSITIVE_ORACLES = ("end-state", "lost-command", "terminating", "leak", "scenario", "convergence", "idle")
@@ -38,6 +39,7 @@ class Finding(NamedTuple):
     ``trait`` describes what it may have in common with findings of other names, such as the error with which the operator fails.
     ``omission`` is a trait that may be the operator's design: it has not reacted to an edit, or has deleted no child.
     ``missing_field`` is the optional field without which the operator crashes.
+    If some work keeps failing, ``attempts`` has its first errors and its last, and ``without_count`` is the summary without their number.
     """
 
     oracle: str
@@ -49,6 +51,8 @@ class Finding(NamedTuple):
     trait: str = ""
     omission: str = ""
     missing_field: str = ""
+    attempts: tuple[str, ...] = ()
+    without_count: str = ""
 
     @property
     def warning_name(self) -> str:
@@ -108,6 +112,7 @@ class Violation(PicklableError, AssertionError):
         self.scenario = evidence.scenario
         self.coverage: Coverage | None = None
         self._findings: list[Violation] = []
+        self._edited_fields: set[str] = set()
         self._trait = finding.trait
         self._missing_field = finding.missing_field
         self._omission = finding.omission
@@ -133,7 +138,8 @@ class Violation(PicklableError, AssertionError):
             lines.append(self.last_error)
         lines += _not_in(self.summary, self.last_trouble)
         if evidence.patience and self._may_be_only_slow():
-            lines.append(f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s.")
+            advice = f"raise {spell_option('--patience')} from {evidence.patience:g} s"
+            lines.append(f"If the program was only slow, as in a long back-off, {advice}.")
         lines += _section("notes", evidence.notes)
         return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
 
@@ -179,13 +185,10 @@ def warning_text(violation: Violation, replay: str) -> str:
     return " ".join(f"{'; '.join(parts)} (replay: {replay})".split())
 
 
-def for_command_line(report: str) -> str:
-    """Return a report in which each line that accepts findings has options of ``kubesim explore``, in place of Python's argument."""
-
-    def as_options(found: re.Match[str]) -> str:
-        return ACCEPT_ADVICE + " ".join(f"--accept {name}" for name in json.loads(found[1]))
-
-    return re.sub(rf"^{ACCEPT_ADVICE}accept=(.*)", as_options, report, flags=re.MULTILINE)
+def _accept_advice(names: list[str]) -> str:
+    """Return the line with the flags or the argument that accept these findings, for the user to copy."""
+    option = " ".join(f"--accept {name}" for name in names) if console.is_command else f"accept={json.dumps(names)}"
+    return f"  if that is intended: {option}"
 
 
 def _report_of_all(findings: Sequence[Violation], coverage: "Coverage", is_brief: bool) -> str:
@@ -228,14 +231,14 @@ def _fold_omissions(findings: Sequence[Violation]) -> tuple[list[str], set[int]]
     for omission, group in groups.items():
         first, *others = group
         heading = f"findings {', '.join(map(str, group))} may be one bug" if others else f"in finding {first}"
-        fields = sorted({edit.partition(" of ")[0] for each in group.values() for edit in each.edits})
+        fields = sorted({name for each in group.values() for name in each._edited_fields})
         lines += ["", _wrapped(f"{heading}: {omission}: {', '.join(fields)}")]
         for number in others:
             if group[number].last_trouble == group[first].last_trouble:  # another error may be another cause
                 folded_numbers.add(number)
                 difference = shorten(str(group[number].differences[0]), 2 * WIDTH)
                 lines.append(f"  finding {number}: {difference} (replay: {group[number].replay})")
-        lines.append(f"{ACCEPT_ADVICE}accept={json.dumps([each.name for each in group.values()])}")
+        lines.append(_accept_advice([each.name for each in group.values()]))
     return lines, folded_numbers
 
 

@@ -93,7 +93,7 @@ class Expansion:
             return hook_names.get(id(pod)) or comparison.name_of(pod)
 
         pods = self._relevant_pods()
-        unplaced = [(pod, why_pending(pod)) for pod in pods if not node_of(pod)]
+        unplaced = [(pod, why_pending(pod).text) for pod in pods if not node_of(pod)]
         for pod, _ in unplaced:
             comparison.expect(workload_name(pod))  # a plan must also place the Pods that were pending before
         dropped = dropped_keys(self._stages.main)

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.meta import name_of
 from kubesim.api.release import Release, configure_release
 from kubesim.api.selectors import SelectorSource
@@ -35,12 +36,22 @@ from kubesim.whatif.comparison import Comparison
 from kubesim.whatif.demand import SCALABLE_KINDS, workload_key
 from kubesim.whatif.findings import Finding
 from kubesim.whatif.images import failing_images, inherit_failures
-from kubesim.whatif.inputs import NO_NODES, read_inputs
+from kubesim.whatif.inputs import read_inputs
 from kubesim.whatif.isolation import Progress, run_on_copy
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import kind_of
 from kubesim.whatif.preflights import remedies
-from kubesim.whatif.preflights.advice import SINGLE_REPLICA_KINDS, UPGRADE, Advice, advise, is_accepted_by, is_minor, merged, note_values
+from kubesim.whatif.preflights.advice import (
+    ACCEPT_SINGLES,
+    SINGLE_REPLICA_KINDS,
+    UPGRADE,
+    Advice,
+    advise,
+    is_accepted_by,
+    is_minor,
+    merged,
+    note_values,
+)
 from kubesim.whatif.preflights.installation import Installation
 from kubesim.whatif.preflights.job_pods import delete_expiring_jobs, job_pods
 from kubesim.whatif.preflights.minimums import above_minimum, only_at_minimum, scale_down
@@ -51,7 +62,7 @@ from kubesim.whatif.preflights.steering import fix_latencies
 from kubesim.whatif.preflights.target_version import refused_objects, restarted, split_removed
 
 SLOWED_BY_QUOTA = "a ResourceQuota slows these rollouts, since it refuses new Pods until old ones are gone, and the controller backs off"
-SINGLE_REPLICAS = "Single replicas that are unavailable until they are replaced; --accept 'single:*' covers them"
+SINGLE_REPLICAS = f"Single replicas that are unavailable until they are replaced; {ACCEPT_SINGLES} covers them"
 
 
 @dataclass(kw_only=True)
@@ -74,6 +85,8 @@ class Preflight(Answer):
     not_played: dict[str, str] = field(default_factory=dict)
     target_version: str = ""
     nodes_needed: dict[str, int] = field(default_factory=dict)
+
+    repeated_warnings = frozenset[str]()  # those of ``warnings`` that a report states elsewhere. It is no field, and so not in the JSON
 
     def _forbidden_finding(self, finding: Finding) -> Finding:
         return advise(finding, remedies.Remedy(finding.subject, "the dump", "make it with an account that may list them"), UPGRADE)
@@ -102,9 +115,7 @@ class Preflight(Answer):
 
     def _further_warnings(self) -> list[str]:
         """Leave out the warnings that repeat the sentence ``assumes``, or the table of what is left out."""
-        uncounted = (f"{name} is not counted" for name in self.not_played)
-        repeated = (NO_NODES, "not rolled out", "the runs of hooks are left out", *uncounted)
-        return [each for each in self.warnings if not each.startswith(repeated)]
+        return [each for each in self.warnings if each not in self.repeated_warnings]
 
     def _by_verdict(self) -> tuple[list[Advice], list[Advice], list[Advice]]:
         """Return the problems that are listed one by one, the single replicas, and the findings that the user has accepted."""
@@ -120,7 +131,7 @@ class Preflight(Answer):
         for number, each in enumerate(problems, 1):
             rows = each.rows()
             if not each.harmful:
-                rows.append(("Fails", "only with --strict, since it takes under a minute"))
+                rows.append(("Fails", f"only with {spell_option('--strict')}, since it takes under a minute"))
             sections.append(Section(f"{number}. {each.id}", ("Step", each.step), rows))
         unavailable = []
         for each in singles:
@@ -196,6 +207,7 @@ def preflight(
         steps = _Steps(names, rolling, timeout_ns, trust, installation.webhooks, premises, failing_images(cluster))
         answer = _run_on_both(cluster, target, steps, show) if target else steps.run(cluster, show)
         answer.warnings += claim_warnings + installation.warnings
+        answer.repeated_warnings |= installation.repeated_warnings
         answer.not_played |= installation.not_played
         answer.findings = merged([*removed_api_findings, *apply_findings, *answer.findings])
         _note_nodes_needed(answer, nodes_needed)
@@ -246,7 +258,9 @@ class _Steps(NamedTuple):
         rehearsal.upgrade(self.surge)
         rehearsal.roll_out(only=rollouts)
         answer = Preflight(findings=rehearsal.findings, nodes=self.nodes, rollouts=rehearsal.rollout_count, unchecked=outsiders.unchecked)
-        answer.warnings = outsiders.warnings + rehearsal.budgets.warnings + list_warnings({"not rolled out": rehearsal.not_rolled_out})
+        not_rolled_out = list_warnings({"not rolled out": rehearsal.not_rolled_out})
+        answer.warnings = outsiders.warnings + rehearsal.budgets.warnings + not_rolled_out
+        answer.repeated_warnings = frozenset(not_rolled_out)
         answer.warnings += list_warnings({SLOWED_BY_QUOTA: rehearsal.slowed_by_quota})
         answer.not_played = {name: f"not rolled out: {why}" for name, why in rehearsal.not_rolled_out.items()}
         return answer
@@ -286,7 +300,7 @@ def _note_nodes_needed(answer: Preflight, needed: dict[str, int]) -> None:
     answer.nodes_needed = {name: count for name, count in needed.items() if name not in stuck and name not in answer.not_played}
     for name, count in answer.nodes_needed.items():
         cause = "its new Pod cannot run beside an old one, and no old Pod may stop first"
-        advice = "set spec.strategy.rollingUpdate.maxUnavailable to 1, or check with --nodes"
+        advice = f"set spec.strategy.rollingUpdate.maxUnavailable to 1, or check with {spell_option('--nodes')}"
         answer.warnings.insert(
             0, f"the rollout of {name} needs at least {count:,} nodes, and never ends on {count - 1:,}: {cause}; {advice}"
         )

@@ -24,6 +24,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.reading.documents import value_at
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.names import stored_name
@@ -46,6 +47,7 @@ VALUE_LENGTH_MAX = 2000  # the most characters in ``Advice.value``
 SHOWN_LENGTH_MAX = 130  # the most characters of a value in a table
 # Matches where a message begins to quote the scheduler, a kubelet or a controller.
 _QUOTED_EVENT = re.compile(r"(?::|, since) (?=0/\d+ nodes are available|no nodes available)|(?<=become ready): |(?<=no Pod): ")
+ACCEPT_SINGLES = spell_option("--accept 'single:*'")
 SINGLE_REPLICA_KINDS = ("single", "brief")
 # For each kind, the kinds of which it is a special case. Accepting "down:X" thus accepts "single:X" too, which also keeps the ids
 # that kubesim 0.7.0 printed valid.

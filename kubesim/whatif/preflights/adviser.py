@@ -18,7 +18,7 @@ from kubesim.whatif.findings import Finding, downtime, kept_by, severity, shortf
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import is_movable, kind_of, node_of, seconds_pending, single_node_claims
 from kubesim.whatif.preflights import remedies
-from kubesim.whatif.preflights.advice import BRIEF_SECONDS, OUTAGE, ROLLOUT, STOP_FIRST, UPGRADE, Advice, advise
+from kubesim.whatif.preflights.advice import ACCEPT_SINGLES, BRIEF_SECONDS, OUTAGE, ROLLOUT, STOP_FIRST, UPGRADE, Advice, advise
 from kubesim.whatif.preflights.budgets import Budgets
 from kubesim.whatif.preflights.job_pods import needs_scale
 from kubesim.whatif.preflights.remedies import Remedy, Selection, Traits
@@ -62,7 +62,7 @@ class Adviser:
         if known is None or severity(advice) < severity(known):
             self._worst[advice.step, advice.subject] = advice
         elif (known.kind, advice.kind) == ("blocked", "single"):  # the user should know what fails next
-            known.hint += f"; a single replica is then unavailable for {downtime(advice.seconds)}, which --accept 'single:*' covers"
+            known.hint += f"; a single replica is then unavailable for {downtime(advice.seconds)}, which {ACCEPT_SINGLES} covers"
 
     def _for_lost_node(self, workload: str) -> Remedy | None:
         lost_pods = self._comparison.workloads[workload].gone()

@@ -6,7 +6,7 @@ from functools import partial
 
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import name_of, namespace_of, phase_of, uid_of, with_field
-from kubesim.api.problems import Problem
+from kubesim.api.problems import SCRIPT_NOT_FOLLOWED, Problem
 from kubesim.api.reading.documents import value_at
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.install.installing import apply_objects, dropped_keys
@@ -17,7 +17,7 @@ from kubesim.whatif.findings import shortfalls
 from kubesim.whatif.hook_checks import HookOutcome, hook_findings, install_and_try_hooks, rehearse_hooks
 from kubesim.whatif.inputs import NO_NODES
 from kubesim.whatif.isolation import SETTLE_TIMEOUT, run_until_idle
-from kubesim.whatif.pods import node_of
+from kubesim.whatif.pods import Reason, node_of
 from kubesim.whatif.preflights import remedies
 from kubesim.whatif.preflights.advice import APPLY, Advice, advise
 from kubesim.whatif.preflights.roomy import roomy_nodes
@@ -72,7 +72,9 @@ class Installation:
         self.not_played |= {name: "it is suspended" for name, job in self.jobs.items() if value_at(job, "spec.suspend") is True}
         self.not_played |= demand.uncounted
         self.not_played |= dict.fromkeys(map(workload_key, demand.undefined), "its CustomResourceDefinition is not given")
-        self.warnings = demand.warnings + list_warnings({"the runs of hooks are left out": list(dict.fromkeys(map(name_of, hooks)))})
+        of_hooks = list_warnings({"the runs of hooks are left out": list(dict.fromkeys(map(name_of, hooks)))})
+        self.warnings = demand.warnings + of_hooks
+        self.repeated_warnings = {NO_NODES, *demand.uncounted_warnings, *of_hooks}  # a report states these elsewhere
 
     def add_nodes(self) -> bool:
         """Add the Nodes of the manifests. If the cluster then has none, make some up, and return True."""
@@ -150,8 +152,8 @@ class Installation:
 
     def _warn_of_scripts(self, known_warnings: set[Problem]) -> None:
         # No dump shows that the scripts of these Pods succeed.
-        scripts = [each for each in self._cluster.warnings if each.code == "script-not-followed" and each not in known_warnings]
-        containers = ", ".join(sorted({each.message.split('"')[1] for each in scripts}))
+        scripts = [each for each in self._cluster.warnings if each.code == SCRIPT_NOT_FOLLOWED and each not in known_warnings]
+        containers = ", ".join(sorted({each.subject for each in scripts}))
         if containers:
             self.warnings.append(
                 f"the scripts of these containers are not followed to their end, so a failure would not show: {containers}"
@@ -159,11 +161,13 @@ class Installation:
 
 
 def _hook_advice(outcomes: Sequence[HookOutcome]) -> list[Advice]:
-    causes = {each.workload: list(each.causes) for each in outcomes if each.reason}
+    failed = {each.workload: each for each in outcomes if each.reason}
     advice = []
     for finding in hook_findings(outcomes):
-        readiness = Readiness(wanted=1, before=0, least=0, after=0, missing=1, down_seconds=0, minority_seconds=0, reason=finding.message)
-        readiness.causes = causes[finding.subject]
+        readiness = Readiness(wanted=1, before=0, least=0, after=0, missing=1, down_seconds=0, minority_seconds=0)
+        hook = failed[finding.subject]
+        readiness.set_reason(Reason(hook.reason, hook.reason_code, hook.reason_subject))
+        readiness.causes = list(hook.causes)
         advice.append(advise(finding, remedies.for_missing_pods(finding.subject, readiness, {}), APPLY))
     return advice
 

@@ -11,10 +11,11 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import name_of
 from kubesim.api.quantity import scaled_value
-from kubesim.observe.waits.claims import BYPASSES_SCHEDULER, NODE_NAME_HINT
+from kubesim.observe.waits.claims import NODE_NAME_HINT
 from kubesim.scheduler.pending import (
     AT_ANY_SIZE,
     RESOURCES,
@@ -26,9 +27,19 @@ from kubesim.scheduler.pending import (
 )
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
-from kubesim.whatif.comparison import NO_CONTROLLER, OLD_POD_STAYS, Readiness
+from kubesim.whatif.comparison import Readiness
 from kubesim.whatif.demand import SCALABLE_KINDS, Minimum, workload_key
-from kubesim.whatif.pods import CORDON, kind_of, node_of, tolerates_cordon
+from kubesim.whatif.pods import (
+    ABSENT_SCHEDULER,
+    CORDON,
+    FAILING_IMAGE,
+    NAMED_NODE,
+    NO_CONTROLLER,
+    OLD_POD_STAYS,
+    kind_of,
+    node_of,
+    tolerates_cordon,
+)
 from kubesim.whatif.preflights.job_pods import needs_scale
 
 INTERCHANGEABLE = ("Deployment", "ReplicaSet", "ReplicationController", "Rollout")  # the kinds whose Pods have no identity
@@ -93,16 +104,19 @@ MESSAGES = {
         "raise it, so that one more Pod of each of these workloads fits; a rollout with maxSurge: 0 needs no extra Pod",
     ),
     r"failed quota|usage per|limit to request|equal to \w+ limit": _in_template("containers[].resources", "meet the namespace's limits"),
-    r"ImagePullBackOff for the image (\S+)": _in_template("containers[].image", "correct {name} or its pull secret, or roll back"),
     r"restarting failed container (\S+)": _in_template("containers[]", "see why {name} crashes, or roll back"),
     r"violates PodSecurity": _in_template("containers[].securityContext", "meet the level that the namespace enforces"),
-    BYPASSES_SCHEDULER: _in_template("nodeName", NODE_NAME_HINT),
     MULTI_ATTACH: _in_template("volumes", "give each Pod a volume of its own, or use ReadWriteMany"),
-    r"the scheduler (\S+) has not": _in_template("schedulerName", "change it, or add the profile {name} to --scheduler-config"),
-    NO_CONTROLLER: Remedy("{workload}", "metadata.ownerReferences", "run it from a Deployment, a StatefulSet or a Job"),
     r"backoff limit": Remedy(
         "{workload}", "spec.podFailurePolicy", "in a new Job with restartPolicy Never, ignore Pods with the condition DisruptionTarget"
     ),
+}
+# The remedies for the reasons that have a code. Here {name} stands for the reason's subject.
+CODES = {
+    ABSENT_SCHEDULER: _in_template("schedulerName", "change it, or add the profile {name} to " + spell_option("--scheduler-config")),
+    FAILING_IMAGE: _in_template("containers[].image", "correct {name} or its pull secret, or roll back"),
+    NAMED_NODE: _in_template("nodeName", NODE_NAME_HINT),
+    NO_CONTROLLER: Remedy("{workload}", "metadata.ownerReferences", "run it from a Deployment, a StatefulSet or a Job"),
 }
 STRATEGY_FIELDS = {"Deployment": "spec.strategy.rollingUpdate", "DaemonSet": "spec.updateStrategy.rollingUpdate"}
 
@@ -172,9 +186,10 @@ def for_lost_node(workload: str, readiness: Readiness, node: str, diagnose: Call
 
     ``diagnose`` says why a copy of the lost Pod would fit no node.
     """
-    if readiness.reason == OLD_POD_STAYS or MULTI_ATTACH in readiness.reason:
+    old_pod_stays = readiness.reason_code == OLD_POD_STAYS
+    if old_pod_stays or MULTI_ATTACH in readiness.reason:
         hint = "once the node is lost, add node.kubernetes.io/out-of-service or delete the Node, so that its Pods and volumes are released"
-        causes = diagnose() if readiness.reason == OLD_POD_STAYS else ()
+        causes = diagnose() if old_pod_stays else ()
         # Any other contention may be with the lost Pod itself, which would be gone by then.
         lasting = [each for each in blocking_first(causes) if each.blocks and (each.kind == RESOURCES or not each.is_contention)]
         if lasting:
@@ -191,13 +206,19 @@ def for_failed_job(workload: str) -> Remedy:
     return Remedy(workload, "spec.template.spec.containers[]", "see why its Pods fail, or take longer than activeDeadlineSeconds")
 
 
+def _filled_in(remedy: Remedy, workload: str, name: str) -> Remedy:
+    namespace = workload.partition("/")[0]
+    return Remedy(*(part.format(workload=workload, namespace=namespace, name=name) for part in remedy))
+
+
 def _for_message(workload: str, readiness: Readiness) -> Remedy:
-    """Return the remedy of the first pattern in ``MESSAGES`` that matches the reason why Pods are missing."""
+    """Return the remedy for the code of the reason why Pods are missing, or for the first pattern in ``MESSAGES`` that matches it."""
+    if readiness.reason_code in CODES:
+        return _filled_in(CODES[readiness.reason_code], workload, readiness.reason_subject)
     for pattern, remedy in MESSAGES.items():
         if found := re.search(pattern, readiness.reason):
             name = found[found.lastindex or 0]  # without a group this is the whole match, which the remedy does not use
-            values = {"workload": workload, "namespace": workload.partition("/")[0], "name": name}
-            return Remedy(*(part.format(**values) for part in remedy))
+            return _filled_in(remedy, workload, name)
     if readiness.pending:  # for example, because of a device, a gang or a custom plugin
         return Remedy(workload, "spec.template", "ask for less of what the scheduler's message names, or add a node that has it")
     return Remedy(workload, "spec.template", "delete one of its Pods, and see why the next does not get ready")

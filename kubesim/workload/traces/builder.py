@@ -20,6 +20,7 @@ import numpy as np
 from kubesim._base.spelling import spell_option
 from kubesim._core.tables.columns import has_repeats
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
+from kubesim.errors import CodedText
 from kubesim.workload.traces.accounting import Work, WorkTotals, add_totals, by_reason
 from kubesim.workload.traces.dependencies import Edges, read_edges, selected_edges
 from kubesim.workload.traces.job_columns import (
@@ -232,7 +233,8 @@ class TraceBuilder:
     def _give_warnings(self) -> None:
         for what, total in self._warnings.items():
             if total.affected:
-                self._context.warn(f"{total.location}: {what} ({total.affected:,} of {self._read_count + total.skipped_later:,} rows)")
+                rows = f"{total.affected:,} of {self._read_count + total.skipped_later:,} rows"
+                self._context.warn(CodedText(what, f"{total.location}: {what} ({rows})"))
 
     def _pop_sorted_jobs(self) -> tuple[dict[str, Any], dict[str, Any]]:
         """Return the columns and the amounts of the kept jobs, sorted by their ``order`` fields."""

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._base.spelling import spell_option
+from kubesim.errors import CodedText
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.tables import Frame, Warn
 
@@ -104,5 +105,6 @@ def selected_edges(after_E2: Edges, jobs: NDArray[np.int64], job_count: int, is_
         return None
     waiting_E2 = after_E2[np.isin(after_E2[:, 0], jobs[~is_running])]
     if count := len(np.unique(waiting_E2[~np.isin(waiting_E2[:, 1], jobs), 0])):
-        warn(f"after: a job that the window or the limit leaves out counts as ended ({count:,} of {len(jobs):,} jobs name one)")
+        assumption = "after: a job that the window or the limit leaves out counts as ended"
+        warn(CodedText(assumption, f"{assumption} ({count:,} of {len(jobs):,} jobs name one)"))
     return edges_among(waiting_E2, jobs, job_count)

@@ -224,7 +224,7 @@ class Allocations:
         """Yield a warning about rejected jobs, and one if the replay has ended while jobs waited for the allocator."""
         player = self._player
         if player.rejected:
-            yield f"{player.first_of(player.rejected)} was rejected by the allocator"
+            yield player.warning_of(player.rejected, "was rejected by the allocator")
         if player.kernel.is_idle and len(waiting := self._state.waiting.index):
             rounds = f" in a further {duration(player.idle_ns / SECOND)}, which the results leave out" if player.idle_ns else ""
-            yield f"{player.first_of(waiting.tolist())} did not end, because the allocator gave it no nodes{rounds}"
+            yield player.warning_of(waiting.tolist(), "did not end, because the allocator gave it no nodes", details=rounds)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from kubesim.errors import CodedText
 from kubesim.report.units import format_count
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.amounts import read_only
@@ -34,8 +35,11 @@ def unordered_gang_warnings(trace: Trace) -> Iterator[str]:
     if len(gangs):
         where = f"in {format_count(len(gangs), 'gang')}, first in {trace.job_name(gangs[0])}"
         yield (
-            f"requests_PR: {where}, one Pod requests more of a resource than another and less of a second, "
-            "so the queue misjudges when such a gang fits; give it one Pod that is largest in all"
+            CodedText(
+                "unordered-gangs",
+                f"requests_PR: {where}, one Pod requests more of a resource than another and less of a second, "
+                "so the queue misjudges when such a gang fits; give it one Pod that is largest in all",
+            )
         )
 
 

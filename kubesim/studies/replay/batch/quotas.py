@@ -19,6 +19,7 @@ from kubesim.api.gpus import GPU
 from kubesim.api.reading import files
 from kubesim.api.reading.checker import check, mapping_of
 from kubesim.api.resources import CPU, PODS
+from kubesim.errors import CodedText
 from kubesim.report.units import format_count
 from kubesim.scheduler.state import Ints, is_resource_name
 from kubesim.studies.replay.batch.intake import ALL_GPUS
@@ -87,7 +88,9 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     is_too_large_J = (demand_JK > (cohort_quota_K if borrowing else owner_quota_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
         first = trace.location(int(is_too_large_J.argmax()))
-        warnings.append(f"quotas: {format_count(count, 'job')} can never run within the quota, the first at {first}")
+        warnings.append(
+            CodedText("jobs-over-quota", f"quotas: {format_count(count, 'job')} can never run within the quota, the first at {first}")
+        )
     return Quota(owner_J, demand_JK, owner_quota_OK, cohort_quota_K, borrowing), warnings
 
 
@@ -120,14 +123,15 @@ def _limits(quotas: Quotas, owner: str, names: list[str]) -> list[int]:
 
 def _mismatch_warnings(quotas: Quotas, known_resources: tuple[str, ...], absent: list[str], trace: Trace) -> list[str]:
     """Return warnings about resources and owners that the trace lacks, and about owners without a quota."""
-    found = []
+    found: list[str] = []
     if unknown := sorted(set().union(*quotas.values()) - set(known_resources)):
-        found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known_resources)}")
+        found.append(
+            CodedText("unused-quota-resources", f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known_resources)}")
+        )
     if absent:
-        found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
+        found.append(CodedText("unused-quotas", f"quotas: the trace has no jobs of {', '.join(absent)}"))
     unlimited = [owner or "(none)" for owner in trace.owners if owner not in quotas]
     if unlimited and WILDCARD_OWNER not in quotas:
-        found.append(
-            f'quotas: {format_count(len(unlimited), "owner")} without a quota, such as {unlimited[0]}, run unlimited; "*" gives each one'
-        )
+        owners = f"{format_count(len(unlimited), 'owner')} without a quota, such as {unlimited[0]}"
+        found.append(CodedText("unlimited-owners", f'quotas: {owners}, run unlimited; "*" gives each one'))
     return found

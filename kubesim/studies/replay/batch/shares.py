@@ -11,6 +11,7 @@ import numpy as np
 from kubesim._core.batch.shares import FairShares
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
 from kubesim.api.resources import PODS
+from kubesim.errors import CodedText
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats
 from kubesim.studies.replay.batch.intake import ALL_GPUS, unit_of
@@ -47,7 +48,7 @@ def share_warnings(queue: BatchQueue, trace: Trace) -> Iterator[str]:
     weighted_owners = [owner for owner in queue.weights or () if owner != WILDCARD_OWNER]
     absent_owners = [owner for owner in weighted_owners if owner not in owners]
     if absent_owners:
-        yield f"weights: the trace has no jobs of {', '.join(absent_owners)}"
+        yield CodedText("unused-weights", f"weights: the trace has no jobs of {', '.join(absent_owners)}")
     if not any(owners):
         yield f'no job has an owner, so the rank "{queue.rank}" goes by priority and arrival; name the column of the users or teams "owner"'
     elif not np.count_nonzero(trace.requests_PR):

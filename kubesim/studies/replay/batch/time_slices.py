@@ -30,7 +30,7 @@ class TimeSlices(NamedTuple):
         """For a run without ``until``, yield a warning about the jobs that would end, and still wait for their turn."""
         if self.player.arrived_count == self.player.trace.job_count and (jobs := self._jobs_without_turn()):
             cause = "the run stopped before its time slice, when only jobs without an end ran"
-            yield f"{self.player.first_of(jobs)} did not end: {cause}; to run on, set its length with {spell_option('--until')}"
+            yield self.player.warning_of(jobs, f"did not end: {cause}; to run on, set its length with {spell_option('--until')}")
 
     def _jobs_without_turn(self) -> list[int]:
         units = self.dispatcher.units_behind_endless_ones()

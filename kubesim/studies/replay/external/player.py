@@ -177,7 +177,7 @@ class ExternalPlayer(ClusterPlayer):
         if self._store.submitted and not self._bind_count:
             yield f"the external scheduler bound no Pod; the Pods have the schedulerName {self._external.name}"
         if split := self._split_gangs.jobs():
-            yield f"{self.first_of(split)} is a gang, but the external scheduler bound a part of it, which held room without working"
+            yield self.warning_of(split, "is a gang, but the external scheduler bound a part of it, which held room without working")
         if any(SHARE_LABEL in template.labels for template in self.trace.templates):
             yield "an external scheduler sees only the sum of a node's GPU shares, so a share may be spread over two GPUs"
         if rejections := self._store.rejections:

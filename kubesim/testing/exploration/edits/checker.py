@@ -12,6 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import NamedTuple
 
 import orjson
 
@@ -38,14 +39,15 @@ from kubesim.testing.search.report import Coverage, Finding, Violation
 from kubesim.types import Object
 
 INLINE_CHARS_MAX = 2_000  # of a definition in a printed scenario
+REASON_CHARS_MAX = 300
 REASONS_MAX = 4  # for skipping edits, in the verdict; the edits with further reasons are only named
 SKIPPED_HISTORY = "skipped-histories"
 ONLY_FAILED = "failed-edits"
 NO_STANDARD = "uncompared-deletions"
-# These two kinds of note name a sample and a field. A field with several edits may get both.
+# A field with several edits may get both of these kinds of note.
 NO_EFFECT = "without-effect"
 HAS_EFFECT = "with-effect"
-# The other kinds of note that ``run`` leaves for ``conclude``, with their descriptions. A note begins with its kind.
+# The other kinds of note that ``run`` leaves for ``conclude``, with their descriptions.
 UNCHECKED = {
     SKIPPED: "skipped edit(s)",
     SKIPPED_HISTORY: "skipped of the inputs' histories",
@@ -53,6 +55,14 @@ UNCHECKED = {
     NO_STANDARD: "deletion(s) whose leftovers were not sought, because the scenario fails without that sample",
     HISTORY: "edit(s) that differ only in a status, in claims, in old Jobs, or in labels or defaults that stay",
 }
+
+
+class Note(NamedTuple):
+    """What an edit or a history has left unchecked, or that an edit has had an effect."""
+
+    kind: str
+    place: Injection
+    reason: str = ""
 
 
 class EditChecker(RunChecker):
@@ -173,7 +183,7 @@ class EditChecker(RunChecker):
         try:
             self._history_comparison.check(history)
         except SkippedHistory as reason:
-            evidence = Evidence(checked=[f"{SKIPPED_HISTORY} {history.injection} ({reason!s:.300})"], edit_outcome=SKIPPED)
+            evidence = Evidence(checked=[Note(SKIPPED_HISTORY, history.injection, str(reason)[:REASON_CHARS_MAX])], edit_outcome=SKIPPED)
             if reason.failure is None:
                 return evidence
             violation = self._history_violation(history, reason.failure, reason.failure.finding.oracle)
@@ -188,12 +198,12 @@ class EditChecker(RunChecker):
         finding = failure.finding._replace(oracle=oracle, summary=summary, places=places)
         return Violation(finding, self.seed, (history.injection,), failure.run.report_data())
 
-    def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
+    def conclude(self, coverage: Coverage, checked: Collection[Note], has_time: bool) -> None:
         """List what the edits have left unchecked, from the notes in ``checked``."""
         if fields := _fields_without_effect(checked):
             coverage.unchecked[NO_EFFECT] = f"fields without effect on any other object, which the operator may ignore: {fields}"
         for name, description in UNCHECKED.items():
-            notes = sorted(_notes_of_kind(name, checked))
+            notes = sorted((each for each in checked if each.kind == name), key=lambda each: (str(each.place), each.reason))
             if notes:
                 coverage.unchecked[name] = f"{len(notes)} {description}: {_by_reason(notes)}"
 
@@ -220,46 +230,42 @@ def _selects(pattern: str, field: str) -> bool:
     return fnmatchcase(field, pattern) or field.startswith(f"{pattern}.")
 
 
-def _notes_on(result: EditResult, place: Injection) -> list[str]:
+def _notes_on(result: EditResult, place: Injection) -> list[Note]:
     """Return the notes that an edit leaves for ``conclude``."""
+    place = place._replace(after=0)  # the edits of one field share their notes
     notes = []
     if result.absent_problem:
-        notes.append(f"{NO_STANDARD} {place} ({result.absent_problem:.300})")
-    sample_and_field = f"{place.user} {place.resource}"
+        notes.append(Note(NO_STANDARD, place, result.absent_problem[:REASON_CHARS_MAX]))
     if result.outcome == SKIPPED:
         has_warning = result.crash or any(result.reason in failure.summary for failure, _ in result.side_failures)
         reason = "the operator fails" if has_warning else result.reason
-        notes.append(f"{SKIPPED} {place} ({reason:.300})")
+        notes.append(Note(SKIPPED, place, reason[:REASON_CHARS_MAX]))
     elif result.outcome == WITHOUT_EFFECT:
-        notes.append(f"{NO_EFFECT} {sample_and_field}")
+        notes.append(Note(NO_EFFECT, place))
     elif result.outcome == COMPARED and result.states:
-        notes.append(f"{HAS_EFFECT} {sample_and_field}")
+        notes.append(Note(HAS_EFFECT, place))
     elif result.finding is not None and not result.edit.is_deletion:
-        notes.append(f"{ONLY_FAILED} {place}")
+        notes.append(Note(ONLY_FAILED, place))
     if result.differences and result.finding is None:
-        notes.append(f"{HISTORY} {place}")
+        notes.append(Note(HISTORY, place))
     return notes
 
 
-def _notes_of_kind(kind: str, notes: Collection[str]) -> set[str]:
-    return {each.removeprefix(f"{kind} ") for each in notes if each.startswith(f"{kind} ")}
-
-
-def _by_reason(notes: Sequence[str]) -> str:
-    """Join notes of the form "edit (reason)" or "edit", so that each edit is named, and no reason is repeated."""
+def _by_reason(notes: Sequence[Note]) -> str:
+    """Join notes as "edit, edit (reason); edit", so that each edit is named, and no reason is repeated."""
     edits_by_reason = defaultdict(list)
     for note in notes:
-        edit, separator, reason = note.partition(" (")
-        edits_by_reason[separator + reason].append(edit)
+        edits_by_reason[f" ({note.reason})" if note.reason else ""].append(str(note.place))
     groups = enumerate(edits_by_reason.items())
     return "; ".join(", ".join(edits) + (reason if index < REASONS_MAX else "") for index, (reason, edits) in groups)
 
 
-def _fields_without_effect(notes: Collection[str]) -> str:
+def _fields_without_effect(notes: Collection[Note]) -> str:
     """Name all the fields of which no edit had an effect, as in "spec.replicas, spec.title of Site/blog"."""
+    without_effect = {(each.place.user, each.place.resource) for each in notes if each.kind == NO_EFFECT}
+    with_effect = {(each.place.user, each.place.resource) for each in notes if each.kind == HAS_EFFECT}
     fields_by_sample = defaultdict(list)
-    for note in sorted(_notes_of_kind(NO_EFFECT, notes) - _notes_of_kind(HAS_EFFECT, notes)):
-        sample, _, field = note.partition(" ")
+    for sample, field in sorted(without_effect - with_effect):
         fields_by_sample[sample].append(field)
     return "; ".join(f"{', '.join(fields)} of {sample}" for sample, fields in fields_by_sample.items())
 

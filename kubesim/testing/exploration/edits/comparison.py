@@ -104,9 +104,9 @@ class EditComparison:
             return EditResult(SKIPPED, edit, reason=before.problem)
         with self._played(edit.sample, edit.after, awaits_timers) as (run, after):
             self._note_failures(run, edit, f"for a new {edit.sample.name} {_describe_new_body(edit)}, which the schema allows")
-            if after.problem and edit.is_omission and (crash := _find_crash(run, edit, after.problem, before)):
+            if after.problem and edit.is_omission and (crash := _find_crash(run, edit, after, before)):
                 return EditResult(COMPARED, edit, run.report_data(), finding=crash)
-            crash_warning = _crash_warning(run, edit, after.problem, before)
+            crash_warning = _crash_warning(run, edit, after, before)
             if after.problem or _unready_count(after.reference.state) > _unready_count(before.reference.state):
                 reason = after.problem or "some of its Pods do not become ready"
                 return EditResult(SKIPPED, edit, run.report_data(), reason=reason, crash=crash_warning)
@@ -171,7 +171,8 @@ class EditComparison:
             failure = _failure_in(run, partial(run.play, _limit_retries))
             reference = Reference(run, variation_count=1)  # it learns the generated values from a single further run, with another seed
             written = {reference.state.name_of(each.obj) for each in run.trace.controller_writes}
-            yield run, NewCluster(reference, failure.summary.splitlines()[0] if failure else "", written)
+            problem = failure.summary.splitlines()[0] if failure else ""
+            yield run, NewCluster(reference, problem, written, failure.attempts if failure else ())
 
 
 def _has_wrong_objects(result: EditResult) -> bool:
@@ -198,10 +199,9 @@ def _failures_before_edit(run: Run, sample: Input, body: Object | None) -> list[
     return [(failure, report) for failure, report in failures if failure.oracle == "hot-loop"]
 
 
-def _errors_of(run: Run, problem: str, before: NewCluster) -> str:
+def _errors_of(run: Run, after: NewCluster, before: NewCluster) -> str:
     """Return the first and the last errors of an operator, each on a line of its own. ``before`` has had the unedited body."""
-    # ``problem`` joins the attempts, as in "at first it failed (KeyError: 'size'); at last it failed (ApiException: (409))".
-    attempts = re.split("; (?:then|at last) it ", problem)
+    attempts = after.attempts or [after.problem]
     *early_errors, last_error = [re.sub(r" \(([\w.]*Error: .*)\)$", r"\n\1", each) for each in attempts]
     # An operator may crash at first with any body, as on a status that is not there yet, and then recover.
     usual_errors = "\n".join(each.last_error for each in before.reference.controllers.values())
@@ -209,18 +209,18 @@ def _errors_of(run: Run, problem: str, before: NewCluster) -> str:
     return "\n".join([*new_errors, last_error, run.cluster.supervisor.errors()])
 
 
-def _find_crash(run: Run, edit: Edit, problem: str, before: NewCluster) -> Finding | None:
-    """Return a finding if the operator's ``problem`` with a new sample is a crash."""
-    crash = MISSING_VALUE.search(_errors_of(run, problem, before))
+def _find_crash(run: Run, edit: Edit, after: NewCluster, before: NewCluster) -> Finding | None:
+    """Return a finding if the operator's problem with a new sample is a crash."""
+    crash = MISSING_VALUE.search(_errors_of(run, after, before))
     if crash is None:
         return None
     summary = f"the operator crashes on a new {edit.sample.name} without {edit.field}, which the schema does not require: {crash[0]:.200}"
     return Finding("failing", summary, places=[(edit.sample.name, edit.field)], missing_field=edit.field)
 
 
-def _crash_warning(run: Run, edit: Edit, problem: str, before: NewCluster) -> Finding | None:
+def _crash_warning(run: Run, edit: Edit, after: NewCluster, before: NewCluster) -> Finding | None:
     """Return a warning if the operator has crashed on a new sample with the edited body. The drawn value may well be senseless."""
-    crash = crash_in(_errors_of(run, problem, before))
+    crash = crash_in(_errors_of(run, after, before))
     if not crash:
         return None
     summary = f"the operator crashes on a new {edit.sample.name} {_describe_new_body(edit)}, which the schema allows: {crash}"

@@ -143,7 +143,7 @@ class HistoryComparison:
         if not missing:
             return
         # A status that only passes on the apiserver's error is no deliberate refusal.
-        if not any(each.startswith("last refused write") for each in run.health.last_trouble()):
+        if not run.health.last_refusal():
             _skip_if_refused(run.state(), usual.state)
         # Something may still refer to the old name. So blame the length only for the children that another short name does get.
         name = meta.name_of(sample.creation.obj)
@@ -245,7 +245,7 @@ def _troubles(state: State) -> list[str]:
 
 def _stuck(run: HistoryRun) -> list[Finding]:
     """Find what is stuck terminating, except for claims and volumes that Kubernetes protects because they are still in use."""
-    return [each for each in oracles.find_stuck(run.state()) if not each.summary.endswith(("/pvc-protection", "/pv-protection"))]
+    return list(oracles.find_stuck(run.state(), excused=("kubernetes.io/pvc-protection", "kubernetes.io/pv-protection")))
 
 
 def _child_counts(state: State) -> Counter[str]:

@@ -32,6 +32,7 @@ class NewCluster(NamedTuple):
     reference: Reference  # its ``state``, and the means to compare states apart from values that are random or read from the clock
     problem: str  # how the operator fails; empty if it is healthy
     written: set[str]  # the names of the objects that the controllers have written
+    attempts: tuple[str, ...] = ()  # if the ``problem`` is that some work keeps failing, its first errors and its last
 
 
 class NewClusters(NamedTuple):
