@@ -55,6 +55,8 @@ def replay(
         raise BadInput("expected either a TRACE or --generate N")
     shared.check_output(output, table_format)
     from kubesim.drive.session import infrequent_gc
+    from kubesim.studies.configuration import configure_run
+    from kubesim.studies.replay.start import start_run
     from kubesim.studies.replay.synthetic import generate_trace
     from kubesim.studies.sampling_note import peak_node_count, sampling_note
     from kubesim.studies.workload import read_workload
@@ -67,8 +69,8 @@ def replay(
         seed = options.get("seed", 0)
         source = trace if generate is None else generate_trace(generate, seed, has_selectors=options.keys().isdisjoint(("nodes", "pools")))
         workload = read_workload(source, nodes=options.get("nodes"), status=status, cluster_options=options, **inputs)
-        config = workload.configure(options)
-        run = workload.start(config, seed)
+        config = configure_run(workload, options)
+        run = start_run(workload, config, seed)
     with ReplayProgress(run.player) as progress:  # the player submits the jobs of the trace
         pending = run.play(progress.update)
     digest = run.digest if as_json else ""

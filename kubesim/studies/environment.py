@@ -15,11 +15,12 @@ from kubesim._base.extras import require
 from kubesim._core.replay.episodes import Episode
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.scheduler.state import Bools
+from kubesim.studies.configuration import plain_number
 from kubesim.studies.replay.decision_run import JOB, NODE
 from kubesim.studies.replay.observations import JobChoice, NodeChoice, Observation, Reward, shown_resources
 from kubesim.studies.replay.options import SteppingOptions
 from kubesim.studies.replay.stepping import SteppedReplay
-from kubesim.studies.workload import Workload, plain_number
+from kubesim.studies.workload import Workload
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.trace import PODS_MAX, Trace

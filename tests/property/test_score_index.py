@@ -13,6 +13,8 @@ import numpy as np
 from kubesim import read_trace
 from kubesim.scheduler import configure_scheduler
 from kubesim.studies import workload
+from kubesim.studies.configuration import configure_run
+from kubesim.studies.replay.start import start_run
 from tests.property.seeded import Counterexample, for_seeds, repeats_one_seed
 
 GPU = "nvidia.com/gpu"
@@ -78,7 +80,7 @@ def start_loop(trace, nodes, profile, version):
     """Return an array loop that has not run, and asks its index about every Pod."""
     config = configure_scheduler({"percentageOfNodesToScore": 100, "profiles": [profile]})
     jobs = workload.read_workload(trace)
-    loop = jobs.start(jobs.configure({"nodes": nodes, "scheduler_config": config, "kubernetes_version": version}), 0).player
+    loop = start_run(jobs, configure_run(jobs, {"nodes": nodes, "scheduler_config": config, "kubernetes_version": version}), 0).player
     loop.assume_node_count(ALWAYS_WORTH_IT)
     return loop
 

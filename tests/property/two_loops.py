@@ -13,7 +13,9 @@ import kubesim
 from kubesim._core.array_loop.loop import CLASS_COUNT
 from kubesim.scheduler import SchedulerConfig
 from kubesim.studies import workload
+from kubesim.studies.configuration import configure_run
 from kubesim.studies.replay.arrays.player import ArrayPlayer
+from kubesim.studies.replay.start import start_run
 from tests.property.replay_scenes import draw_scene
 from tests.studies.modes import general_loop, plain_search, queue_shortcuts
 
@@ -48,7 +50,7 @@ def play(scene, seed):
     jobs = workload.read_workload(scene.jobs, until=options.pop("until", None), faults=options.pop("faults", None))
     slices = []
     with queue_shortcuts(indexed_nodes_min=1 if seed % 4 else 1000) as queue_counts:
-        run = jobs.start(jobs.configure({"nodes": scene.nodes, **options}), seed)
+        run = start_run(jobs, configure_run(jobs, {"nodes": scene.nodes, **options}), seed)
         if isinstance(run.player, ArrayPlayer) and seed % 2:
             run.player.work_per_slice = seed % 20
         pretend_a_size(run.player, seed)

@@ -7,6 +7,7 @@ import pytest
 
 from kubesim._core.batch.node_resources import NodeResources
 from kubesim.studies import workload
+from kubesim.studies.replay import start
 from kubesim.studies.replay.arrays.coverage import Coverage
 from kubesim.studies.replay.batch import nodes as queue_nodes
 
@@ -15,7 +16,7 @@ from kubesim.studies.replay.batch import nodes as queue_nodes
 def general_loop():
     """Keep the direct replays that start in this block off the array loop."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(workload, "coverage", lambda config, trace, faults, decisions, spare: Coverage("a test", spare))
+        patch.setattr(start, "coverage", lambda config, trace, faults, decisions, spare: Coverage("a test", spare))
         patch.setattr(workload.Workload, "is_trace_plain", property(lambda _: False, lambda *_: None))  # a ``Setup`` then asks each time
         yield
 

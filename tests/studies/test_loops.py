@@ -12,8 +12,10 @@ import pytest
 import kubesim
 from kubesim.scheduler import ScalarPlugin, SchedulerConfig
 from kubesim.studies import workload
+from kubesim.studies.configuration import configure_run
 from kubesim.studies.environment import SchedulingEnv
 from kubesim.studies.replay.batch.options import QUEUES
+from kubesim.studies.replay.start import start_run
 from kubesim.studies.replay.synthetic import generate_trace
 from kubesim.studies.vector_environment import SchedulingVectorEnv
 from tests.studies.modes import general_loop, queue_shortcuts
@@ -187,7 +189,7 @@ def test_the_sum_of_the_waits_may_exceed_64_bits_of_nanoseconds():
 
 def long_run():
     jobs = workload.read_workload(generate_trace(20_000, 0))
-    return jobs.start(jobs.configure({"nodes": None}), 0)
+    return start_run(jobs, configure_run(jobs, {"nodes": None}), 0)
 
 
 def test_progress_is_reported_during_the_run():
@@ -198,7 +200,7 @@ def test_progress_is_reported_during_the_run():
 
 def test_progress_is_reported_between_the_calls_of_a_rank_function():
     jobs = workload.read_workload({"arrival": range(1000), "duration": 1, "cpu": 1})
-    run = jobs.start(jobs.configure({"nodes": 1, "queue": kubesim.BatchQueue(rank=lambda jobs, now: jobs.arrival)}), 0)
+    run = start_run(jobs, configure_run(jobs, {"nodes": 1, "queue": kubesim.BatchQueue(rank=lambda jobs, now: jobs.arrival)}), 0)
     counts = []
     run.finish(lambda: counts.append(run.player.ended_count))
     assert np.diff([*counts, 1000]).max() < 200
@@ -206,7 +208,7 @@ def test_progress_is_reported_between_the_calls_of_a_rank_function():
 
 def test_progress_is_reported_within_a_long_batch():
     jobs = workload.read_workload({"arrival": [0] * 40_000, "duration": 1, "cpu": 0.05})
-    run = jobs.start(jobs.configure({"nodes": 400, "scheduler_config": SchedulerConfig(batch_max=10**6)}), 0)
+    run = start_run(jobs, configure_run(jobs, {"nodes": 400, "scheduler_config": SchedulerConfig(batch_max=10**6)}), 0)
     counts = []
     results = run.finish(lambda: counts.append(run.player.placed_count))
     assert any(0 < count < 40_000 for count in counts)
@@ -216,7 +218,8 @@ def test_progress_is_reported_within_a_long_batch():
 def test_ctrl_c_ends_a_run_that_calls_no_python_code():
     """The Pod that never fits is retried every five minutes, so the run would take long."""
     jobs = workload.read_workload({"arrival": [0], "duration": 1, "cpu": 99}, until=f"{200 * YEAR}s")
-    run = jobs.start(jobs.configure({"nodes": 1, "scheduler_config": SchedulerConfig(unschedulable_max_ns=1, unschedulable_flush_ns=1)}), 0)
+    config = configure_run(jobs, {"nodes": 1, "scheduler_config": SchedulerConfig(unschedulable_max_ns=1, unschedulable_flush_ns=1)})
+    run = start_run(jobs, config, 0)
     main_thread = threading.get_ident()
 
     def interrupt():

@@ -20,13 +20,15 @@ from kubesim.report.progress import Report
 from kubesim.studies.compare.inputs import trace_input
 from kubesim.studies.compare.replicates import Draws
 from kubesim.studies.compare.variants import Expanded, Options, Setting, is_same_value
+from kubesim.studies.configuration import check_option_names, configure_run
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.modes import ConfigChecks
 from kubesim.studies.replay.reuse import cluster_key, keep_setup, take_setup_of
 from kubesim.studies.replay.run import replay
+from kubesim.studies.replay.start import start_run
 from kubesim.studies.sampling_note import ADAPTIVE
-from kubesim.studies.workload import Workload, check_option_names, read_workload
+from kubesim.studies.workload import Workload, read_workload
 from kubesim.types import Object
 from kubesim.workload.traces.reading import read_trace
 from kubesim.workload.traces.trace import Trace
@@ -58,7 +60,7 @@ class Variant(NamedTuple):
         workload = self.draws.workload(self.workload, self.load, seed)
         config = self.draws.config(self.config, seed)
         if self.checks is None:
-            yield workload.start(config, seed, self.reference_nodes)
+            yield start_run(workload, config, seed, self.reference_nodes)
             return
         setup = take_setup_of(config, self.checks)
         run = setup.start(workload, seed, reference_nodes=self.reference_nodes)
@@ -139,7 +141,7 @@ def _configure(options: Options, reader: "_WorkloadReader") -> tuple[Workload, C
         raise ValueError("expected a dict of arguments of Cluster, without a seed")
     check_option_names(options, "a variant", VARIANT_OPTIONS)
     workload = reader.read(options).split_for(options)
-    return workload, workload.configure({name: value for name, value in options.items() if name not in WORKLOAD_OPTIONS})
+    return workload, configure_run(workload, {name: value for name, value in options.items() if name not in WORKLOAD_OPTIONS})
 
 
 def _nodes_note(workload: Workload, nodes: Any) -> str:

@@ -14,6 +14,7 @@ from kubesim.cluster.options import ClusterSettings
 from kubesim.report.input_warnings import issue_warnings
 from kubesim.report.progress import progress_display
 from kubesim.results import Results
+from kubesim.studies.configuration import check_option_names, plain_number, plain_numbers
 from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.prepared_run import PendingResults, Run
 from kubesim.studies.replay import dispatch
@@ -25,7 +26,8 @@ from kubesim.studies.replay.options import Overcommit, WorkloadOptions
 from kubesim.studies.replay.restart_cost import RestartCost
 from kubesim.studies.replay.reuse import Setup, keep_setup, take_setup
 from kubesim.studies.replay.speeds import Speed
-from kubesim.studies.workload import check_option_names, plain_number, plain_numbers, read_workload
+from kubesim.studies.replay.start import start_run
+from kubesim.studies.workload import read_workload
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
 from kubesim.workload.traces.trace import Trace
@@ -137,7 +139,7 @@ def replay(
     setup = take_setup(workload, cluster_options)
     config = setup.replay_config(cluster_options, replay_options) if replay_options else None
     if callable(progress):
-        run = workload.start(config or setup.config, seed, need="progress=")  # ``need`` names what requires cluster mode
+        run = start_run(workload, config or setup.config, seed, need="progress=")  # ``need`` names what requires cluster mode
         results = run.finish(partial(progress, cast("Cluster", run.cluster)))
     else:
         results = _play(setup.start(workload, seed, config=config), setup, progress).build()

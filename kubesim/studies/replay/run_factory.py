@@ -9,10 +9,11 @@ import numpy as np
 
 from kubesim.api.reading.files import load_documents
 from kubesim.cluster.config import ClusterConfig
+from kubesim.studies.configuration import check_option_names, configure_run, trace_needs
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.modes import ConfigChecks
 from kubesim.studies.replay.reuse import Setup
-from kubesim.studies.workload import Workload, check_option_names, read_workload
+from kubesim.studies.workload import Workload, read_workload
 from kubesim.workload.node_sources import GeneratedNodes, make_nodes, node_problem
 from kubesim.workload.pools import describes_pools
 from kubesim.workload.traces.csv_rows import Source
@@ -41,7 +42,7 @@ class RunFactory:
         self._node_warnings: list[str] = []
         nodes = self._read_nodes(settings.pop("nodes"), settings.get("autoscaler") is not None and settings.get("pools") is None)
         self._settings = {"nodes": nodes, **_copied(settings)}
-        self._setups: list[Setup] = []  # each has the ``Workload.trace_needs`` of its traces as key
+        self._setups: list[Setup] = []  # each has the ``trace_needs`` of its traces as key
 
     def _read_nodes(self, nodes: Any, may_be_pools: bool) -> Any:
         def warn(text: str) -> None:
@@ -72,13 +73,13 @@ class RunFactory:
 
     def setup(self, workload: Workload) -> Setup:
         """Return the setup that a workload needs. Raises ValueError."""
-        needs = workload.trace_needs()
+        needs = trace_needs(workload)
         for each in self._setups:
             if each.key == needs:
                 return each
         scratch = copy(workload)
         scratch.warnings = []
-        config = scratch.configure(self._settings)
+        config = configure_run(scratch, self._settings)
         self._keep_contents_of_files(config)
         checks = ConfigChecks.of(config, [*scratch.warnings, *self._node_warnings])
         self._setups.insert(0, Setup(needs, config, checks))

@@ -13,6 +13,7 @@ from kubesim.forking.branching import Branching
 from kubesim.kernel.loop import Kernel
 from kubesim.results import Results
 from kubesim.scheduler import NodeTable
+from kubesim.studies.configuration import plain_numbers
 from kubesim.studies.replay.arrays.player import ArrayPlayer
 from kubesim.studies.replay.batch.allocation import AllocationDecision, Allocator, Answer
 from kubesim.studies.replay.batch.options import BatchQueue
@@ -24,7 +25,7 @@ from kubesim.studies.replay.options import SteppingOptions
 from kubesim.studies.replay.run_factory import RunFactory
 from kubesim.studies.replay.submissions.loops import LoopFactory, check_options
 from kubesim.studies.replay.submissions.run import OpenRun
-from kubesim.studies.workload import Workload, plain_numbers
+from kubesim.studies.workload import Workload
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.tables.headers import UnknownColumns

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from kubesim.studies import workload
+from kubesim.studies.replay import start
 from kubesim.studies.replay.batch import assembly
 from kubesim.studies.replay.batch.capacity import NodeCapacity, NodeInterference
 from tests.property.queues.scenes import Difference, draw_scene, queue_of, runs_of, smaller_scenes
@@ -35,8 +35,8 @@ def with_other_pods(has_faults, has_other_pods):
 
 
 FLAGS = {
-    "may_change": lambda: replaced(workload, "NodeInterference", with_faults, needs_general_loop=True),
-    "has_other_pods": lambda: replaced(workload, "NodeInterference", with_other_pods, needs_general_loop=True),
+    "may_change": lambda: replaced(start, "NodeInterference", with_faults, needs_general_loop=True),
+    "has_other_pods": lambda: replaced(start, "NodeInterference", with_other_pods, needs_general_loop=True),
     "needs_scheduler": lambda: replaced(assembly, "_has_other_filters", lambda *_: True, needs_general_loop=True),
     "does_model_matter": lambda: replaced(assembly, "_does_model_matter", lambda *_: True),
     "is_eager": lambda: replaced(assembly, "_is_model_eager", lambda *_: True),

@@ -127,7 +127,7 @@ def test_reuse_cannot_be_seen(episodes, feature, monkeypatch, seeds=(0, 1)):
 
 
 def draw_trace(rng, need):
-    """Return a trace that needs another configuration of the cluster than a plain one, as ``Workload.trace_needs`` says."""
+    """Return a trace that needs another configuration of the cluster than a plain one, as ``trace_needs`` says."""
     jobs = draw_jobs(rng, need if need in FEATURES else "plain")
     trace = kubesim.read_trace(jobs | {"instances": 130, "cpu": 0.01} if need == "a Pod per core" else jobs)
     trace.is_pod_per_core = need == "a Pod per core"

@@ -14,8 +14,8 @@ import numpy as np
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import is_resource_name
+from kubesim.studies.configuration import plain_number
 from kubesim.studies.replay.arrays.plan import AMOUNT_MAX
-from kubesim.studies.workload import plain_number
 from kubesim.workload.traces import rows
 from kubesim.workload.traces.builder import requests_by_resource
 from kubesim.workload.traces.cells import integer
