@@ -77,7 +77,7 @@ class AutoscalerSettings:
         else:
             view = View(scheduler, plugins, self.options.expendable_pods_priority_cutoff, clock=clock)
             autoscaler = ClusterAutoscaler(view, cloud, environment, warnings, self.options)
-        if view.engine.has_custom_plugins:
+        if view.engine.profile_set.has_custom_plugins:
             clock.on_request = RetryAlarm(autoscaler).request
         autoscaler.view.replaces_bare_pods = self.replaces_bare_pods
         if self.ignored_flags:

@@ -67,7 +67,7 @@ def explain(
         namespace, name = _find_pod(cluster, pod)
         stored = cluster.get("Pod", name, namespace)
         scheduler = stored["spec"]["schedulerName"]
-        if not cluster.parts.scheduler.engine.has_profile(scheduler):
+        if scheduler not in cluster.parts.scheduler.engine.profile_set:
             raise BadInput(f'Pod {namespace}/{name} names the scheduler "{scheduler}", which no profile has; see --scheduler-config')
         autoscaler_details = why_no_node(cluster.autoscaler, stored)
         with infrequent_gc():  # avoid a full garbage collection during the command

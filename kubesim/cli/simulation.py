@@ -103,7 +103,7 @@ class Simulation:
             cluster.warnings += cluster.faults.no_effect_warnings()
         cluster.warnings += cluster._demand_warnings()
         cluster.warnings += self.playback.warnings() if self.playback else ()
-        cluster.warnings += [Problem("", text) for text in cluster.parts.scheduler.engine.plugin_warnings()]
+        cluster.warnings += [Problem("", text) for text in cluster.parts.scheduler.engine.profile_set.plugin_warnings()]
         if self.until is None:
             cluster.warnings += [Problem("", text) for text in early_end_warnings(cluster)]
         if diagnosis:

@@ -73,6 +73,7 @@ from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.plugins.gpu_devices import demand as gpu_demand
 from kubesim.scheduler.preemption.own_victims import fits_without
+from kubesim.scheduler.reuse import EngineReuse
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.gang_topology import GangTopology, domain_numbers
 from kubesim.scheduler.scheduler import WATCHED, Scheduler, watched_resources
@@ -97,6 +98,7 @@ __all__ = [
     "ConfigurationError",
     "CycleError",
     "Diagnosis",
+    "EngineReuse",
     "Explanation",
     "ExtenderFailure",
     "GangScheduling",

@@ -270,17 +270,6 @@ class EngineState:
         self.cache.remove(info.uid)
         self.gangs.remove_member(info)
 
-    def remove_all_pods(self) -> list[PodInfo]:
-        """Forget all Pods and nominations, outside any trial. Return the Pods that were on nodes, with their node names and GPUs."""
-        placed = list(self.cache.pods.values())
-        for info in placed:
-            gpus = info.gpus
-            self.cache.remove(info.uid)
-            info.gpus = gpus
-        for uid in list(self.nominator):
-            self.nominator.remove(uid)
-        return placed
-
     def set_object(self, resource: str, obj: Object) -> None:
         """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``.
 

@@ -68,7 +68,7 @@ class Trial:
         self._is_kept = False
         self._engine.open_trials.append(self)
         if self._restores_selection_state:
-            self._engine.save_selection_state()
+            self._engine._kubesim_save_selection_state()
         # An undo also restores the set of Pods that wait in Permit.
         self._undo_log.record(self._engine.waiting.restore, self._engine.waiting.snapshot())
         return self
@@ -182,7 +182,7 @@ class Trial:
     def reserve(self, pod: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Run the Reserve plugins for a Pod, undoably. Return (plugin name, rejection) if one refuses. For the scheduler's own use."""
         self._engine.recorder.save_pod(pod)  # an undo returns the Pod to its current state
-        refusal = self._engine.reserve(pod, node_name)
+        refusal = self._engine.loop_calls.reserve(pod, node_name)
         if refusal is None:
             self._engine.recorder.after_reserve(pod)  # an undo runs Unreserve
         return refusal

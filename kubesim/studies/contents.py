@@ -118,7 +118,7 @@ class ClusterContents:
 def apply_generated(cluster: "Cluster", deployments: Sequence[Object]) -> None:
     """Apply generated Deployments. If no scheduler profile has the default name, their Pods use the first one."""
     engine = cluster.parts.scheduler.engine
-    if engine.config.profiles and not engine.has_profile(DEFAULT_SCHEDULER_NAME):
+    if engine.config.profiles and DEFAULT_SCHEDULER_NAME not in engine.profile_set:
         name = engine.config.profiles[0].scheduler_name
         deployments = [with_field(each, ("spec", "template", "spec", "schedulerName"), name) for each in deployments]
     cluster.apply(deployments)

@@ -139,7 +139,7 @@ class Run(NamedTuple):
                 routes = replace(routes, plugins={**routes.plugins, "rank": work_of_rank(rank)})
         fields = {"mode": self.mode, "mode_reason": self.mode_reason, "scheduler_routes": routes}
         fields["kubernetes_version"] = engine.config.release.version
-        of_plugins = () if routes.loop == "array" else [*engine.plugin_warnings(), *self._error_warnings()]
+        of_plugins = () if routes.loop == "array" else [*engine.profile_set.plugin_warnings(), *self._error_warnings()]
         pod_count = self.player.trace.pod_count if self.player else 0
         return PendingResults(tabulate, [*self.input_warnings(), *warnings, *of_plugins, *self.play_warnings()], fields, pod_count)
 

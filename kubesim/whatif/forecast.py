@@ -11,7 +11,7 @@ from kubesim.api.meta import name_of, namespace_of, uid_of, with_field, with_met
 from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
 from kubesim.observe.waits.pods import without_preemption
-from kubesim.scheduler import PodInfo, Trial, as_pending
+from kubesim.scheduler import PodInfo, SchedulingEngine, Trial, as_pending
 from kubesim.scheduler.pending import PendingCause, PodSources
 from kubesim.types import Object
 from kubesim.whatif.pods import is_movable
@@ -29,7 +29,7 @@ class Forecast:
 
     def __init__(self, cluster: Cluster, copies_engine: bool = True) -> None:
         engine = cluster.parts.scheduler.engine
-        self._engine = engine.planning_copy() if copies_engine else engine
+        self._engine = _planning_copy(engine) if copies_engine else engine
 
     @contextmanager
     def _change(self) -> Iterator[Trial]:
@@ -190,3 +190,14 @@ def _unbound(claim: Object) -> Object:
 
 def _renamed(obj: Object, name: str) -> Object:
     return with_metadata(obj, name=name, uid=f"{namespace_of(obj)}/{name}")
+
+
+def _planning_copy(engine: SchedulingEngine) -> SchedulingEngine:
+    """Return a copy in which no unbound Pod holds room, and a Pod that a kept trial has placed releases its claims when it leaves."""
+    other = engine.copy()
+    for uid in list(other.nominator):
+        other.nominator.remove(uid)
+    for waiting in other.waiting:
+        other.remove_pod(waiting.info.obj)
+    other.recorder.remembers_reservations = True
+    return other

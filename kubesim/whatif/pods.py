@@ -86,7 +86,7 @@ def seconds_pending(pod: Object) -> int:
 
 def has_scheduler(cluster: Cluster, pod: Object) -> bool:
     """Whether the scheduler that a Pod names is simulated."""
-    return cluster.parts.scheduler.engine.has_profile(pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME))
+    return pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME) in cluster.parts.scheduler.engine.profile_set
 
 
 def pods_on(cluster: Cluster, nodes: Iterable[str]) -> list[Object]:

@@ -75,7 +75,7 @@ def check_decision(framework, engine, pod):
     assert_compiled_totals_equal_numpy(engine, pod)
 
     first_best = max(totals, key=totals.get, default="")
-    assert_same_choice(engine.decide(parsed_pod).node_name, first_best, engine, pod)
+    assert_same_choice(engine.loop_calls.decide(parsed_pod).node_name, first_best, engine, pod)
     assert_same_choice(next(iter(explanation["best"]), ""), first_best, engine, pod)
 
     # A Pod that names its node skips all others, which is right only if none of them is feasible.

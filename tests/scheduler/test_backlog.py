@@ -64,7 +64,7 @@ def check_skipped_attempts(cluster, monkeypatch):
         before, popped = waiting_cohorts(queue), pop(queue, now_ns)
         for slot, cohort in waiting_cohorts(queue).items():
             if before.get(slot) is not cohort and slot in queue.waiting.members:
-                decision = scheduler.engine.decide(queue.waiting.members[slot].info)
+                decision = scheduler.engine.loop_calls.decide(queue.waiting.members[slot].info)
                 assert not decision.node_name and not decision.post_filter.node_name, decision
                 skipped.append(slot)
         return popped
@@ -124,7 +124,7 @@ def test_no_pod_waits_for_devices_that_it_could_have(seed, monkeypatch):
     skipped, scheduler = check_skipped_attempts(cluster, monkeypatch), cluster.parts.scheduler
     for _ in range(25):
         cluster.run_for("20500ms")
-        assert not any(scheduler.engine.decide(each.info).node_name for each in scheduler.queue if each.place == "waiting")
+        assert not any(scheduler.engine.loop_calls.decide(each.info).node_name for each in scheduler.queue if each.place == "waiting")
         rng.choice([
             lambda: cluster.apply(gpu_slice("node-3", rng.randrange(1, 4))),
             lambda: cluster.patch("Node", f"node-{rng.randint(1, 3)}", {"spec": {"unschedulable": rng.random() < 0.3}}),

@@ -42,7 +42,7 @@ class LongQueue:
 
     def __init__(self):
         self.engine = new_engine()
-        self.backlog = Backlog(self.engine.availability, FixedClasses(), "GpuDevices")
+        self.backlog = Backlog(self.engine.profile_set.availability, FixedClasses(), "GpuDevices")
         self.sequence = NO_SLOT
         self.entries = {}
         add_class(self.backlog, ALL_NODES, FREE)

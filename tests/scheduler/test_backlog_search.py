@@ -61,9 +61,11 @@ def test_the_room_follows_pods_and_nominations():
     for step in range(200):
         disturb(engine, rng, f"p{step}")
         row = rng.randrange(NODES)
-        assert np.delete(engine.availability.of(5, [row])[0], GPU_COLUMN, axis=1).tolist() == plain_room(engine, row, 5).tolist()
+        assert (
+            np.delete(engine.profile_set.availability.of(5, [row])[0], GPU_COLUMN, axis=1).tolist() == plain_room(engine, row, 5).tolist()
+        )
     with pytest.raises(IndexError, match="row 99"):
-        engine.availability.of(5, [99])
+        engine.profile_set.availability.of(5, [99])
 
 
 def test_the_room_after_preemption_follows_a_growing_table():
@@ -76,7 +78,7 @@ def test_the_room_after_preemption_follows_a_growing_table():
             engine.add_node(node(f"more{number}"))
         disturb(engine, rng, f"p{step}")
         row, priority = rng.randrange(min(engine.row_count, 12)), rng.choice([1, 9, 10])
-        room = np.delete(engine.availability.of(priority, [row])[0], GPU_COLUMN, axis=1)
+        room = np.delete(engine.profile_set.availability.of(priority, [row])[0], GPU_COLUMN, axis=1)
         assert room.tolist() == plain_room(engine, row, priority).tolist()
 
 
@@ -112,7 +114,7 @@ def add_class(backlog, mask, plane):
 
 
 def test_nominated_pods_are_found_without_examining_useless_rows_again():
-    backlog = Backlog(new_engine().availability, FixedClasses(), "GpuDevices")
+    backlog = Backlog(new_engine().profile_set.availability, FixedClasses(), "GpuDevices")
     add_class(backlog, bytes(NODES), FREE)
     backlog.changes.read_logs()
     sequence, since = NO_SLOT, backlog.clock
@@ -132,7 +134,7 @@ def test_nominated_pods_are_found_without_examining_useless_rows_again():
 def test_a_reopened_row_wakes_its_nominated_pod_only_if_that_has_room(millicores, is_retried):
     engine = new_engine()
     engine.schedule(pod("victim", "3"), node_name="n0")
-    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    backlog = Backlog(engine.profile_set.availability, FixedClasses(), "GpuDevices")
     add_class(backlog, bytes(NODES), FREE)
     backlog.changes.read_logs()
     slot = backlog.new_slot(Demand([0], [millicores]), 1)
@@ -158,13 +160,13 @@ def plain_counts(backlog, rooms, number, requests):
 def waiting_gang(backlog, engine, roles, spare_count, refusals):
     slot = backlog.new_slot(None, 1)
     backlog.assign(slot, GANGS)
-    backlog.gangs[slot] = WaitingGang(engine.availability, backlog.masks_C, tuple(roles), spare_count, refusals)
+    backlog.gangs[slot] = WaitingGang(engine.profile_set.availability, backlog.masks_C, tuple(roles), spare_count, refusals)
     return slot
 
 
 def test_a_gang_is_retried_if_a_plain_count_finds_room_for_enough_members():
     rng, engine, verdicts = Random(1), new_engine(), []
-    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    backlog = Backlog(engine.profile_set.availability, FixedClasses(), "GpuDevices")
     for step in range(150):
         disturb(engine, rng, f"p{step}")
         rooms = [plain_room(engine, row, 5).tolist() for row in range(NODES)]
@@ -183,7 +185,7 @@ def test_a_gang_is_retried_if_a_plain_count_finds_room_for_enough_members():
 @pytest.mark.parametrize(("millicores", "count", "is_refused"), [(1000, 2, True), (2000, 3, True), (999, 2, False), (1000, 1, False)])
 def test_a_refusal_holds_for_one_round_and_for_no_smaller_gang(millicores, count, is_refused):
     engine, refusals = new_engine(), Refusals()
-    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    backlog = Backlog(engine.profile_set.availability, FixedClasses(), "GpuDevices")
     add_class(backlog, bytes([UNLIMITED] * NODES), FREE)
     refusals.add(Role(FIRST_CLASS, False, Demand([0], [1000]), 0, (), UNLIMITED, 2), backlog.round)
     slot = waiting_gang(backlog, engine, [Role(FIRST_CLASS, False, Demand([0], [millicores]), 0, (), UNLIMITED, count)], 0, refusals)
@@ -205,7 +207,7 @@ def plain_passes(backlog, rooms, since, record):
 @pytest.mark.parametrize("seed", range(3))
 def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     rng, engine = Random(seed), new_engine()
-    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    backlog = Backlog(engine.profile_set.availability, FixedClasses(), "GpuDevices")
     for plane in (FREE, FREE, AFTER_PREEMPTION) * 22:
         add_class(backlog, random_mask(rng), plane)
     classes = [2, 3, 4] if seed else [61, 62, 66]  # high numbers share one bit in a set of classes
@@ -247,7 +249,7 @@ def test_a_shared_rejection_says_what_a_diagnosis_says():
         spec = rng.choice([{}, {}, {"nodeSelector": {"odd": "1"}}, {"priority": 5}, {"priority": 5, "preemptionPolicy": "Never"}])
         spec = spec | rng.choice([{}, {"tolerations": [{"operator": "Exists"}]}])
         info = engine.memo.info(random_pod(rng, "asked", **spec))
-        brief, full = engine.decide(info, brief=True), engine.decide(info)
+        brief, full = engine.loop_calls.decide(info, brief=True), engine.loop_calls.decide(info)
         if not full.node_name:
             assert (brief.message, brief.unschedulable_plugins) == (full.message, full.unschedulable_plugins)
             assert brief.post_filter[:4] == full.post_filter[:4]

@@ -24,7 +24,7 @@ def named(template, name):
 
 
 def check(engine, obj):
-    engine.placers["default-scheduler"].check(engine.memo.info(obj))
+    engine.profile_set.placers["default-scheduler"].check(engine.memo.info(obj))
 
 
 def history(seed, is_checked):
@@ -62,7 +62,7 @@ def history(seed, is_checked):
 def test_vector_portable_and_numpy_cycles_agree(seed, monkeypatch):
     vector = history(seed, is_checked=True)
     monkeypatch.setattr(Placer, "is_portable", True)
-    assert SchedulingEngine().placers["default-scheduler"].scanner.scan.resources.instruction_set == "portable"
+    assert SchedulingEngine().profile_set.placers["default-scheduler"].scanner.scan.resources.instruction_set == "portable"
     assert history(seed, is_checked=True) == vector
     monkeypatch.setattr(Planner, "plan", lambda *_: None)
     monkeypatch.setattr(Planner, "fixed_plan", lambda *_: "the test")
@@ -109,8 +109,8 @@ def test_the_compiled_cycle_chooses_as_the_scanner(kernels, seed, version):
         obj = pod(f"p{index}", *requests)
         obj["spec"] |= rng.choice([{}, {"nodeSelector": {"pool": "a"}}])
         info = compiled.memo.info(obj)
-        rows.append(compiled.placers["default-scheduler"].compiled.choose(info))
-        scanner, info = scanning.placers["default-scheduler"].scanner, scanning.memo.info(obj)
+        rows.append(compiled.profile_set.placers["default-scheduler"].compiled.choose(info))
+        scanner, info = scanning.profile_set.placers["default-scheduler"].scanner, scanning.memo.info(obj)
         assert rows[-1] == scanner.select(info, scanner.filter(info))
         for engine in engines if rows[-1] >= 0 else ():
             engine.add_pod(pod(f"p{index}", *requests, on=f"n{rows[-1]}"))
@@ -152,7 +152,7 @@ def test_nominated_amounts_agree_with_a_trial_on_each_node(seed):
                 verdict = NodeCheck(state, row, engine.nominator, state.pod).rejection()
             assert (diagnosis.filter_N[row], diagnosis.code_N[row]) == (verdict or (-1, 0))
             fitting += [] if verdict else [engine.table.names[row]]
-        assert engine.decide(state.pod).node_name in (fitting or [""])
+        assert engine.loop_calls.decide(state.pod).node_name in (fitting or [""])
 
 
 @pytest.mark.parametrize("number", ["0", "007", "250", "9999999", "1234567890", "1.5", "+2", "1e3"])

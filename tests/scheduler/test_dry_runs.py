@@ -13,7 +13,7 @@ from tests.scheduler.test_simple_pods import NoCompiledCycle
 
 def decisions(seed):
     rng, engine = Random(seed), SchedulingEngine()
-    engine.placers["default-scheduler"].compiled = NoCompiledCycle()
+    engine.profile_set.placers["default-scheduler"].compiled = NoCompiledCycle()
     for node in shapes.nodes(8, rng):
         engine.add_node(node)
     budget = {"metadata": {"name": "c", "namespace": "default"}, "spec": {"selector": {"matchLabels": {"team": "c"}}}}
@@ -28,7 +28,7 @@ def decisions(seed):
             engine.nominate(pod, decision.post_filter.node_name)
             if rng.random() < 0.5:
                 engine.remove_pod(decision.post_filter.preemption.chosen.victims[0].obj)
-            found.append(engine.decide(decision.pod))
+            found.append(engine.loop_calls.decide(decision.pod))
     return [(each.node_name, each.message, described(each.post_filter and each.post_filter.preemption)) for each in found]
 
 

@@ -147,10 +147,10 @@ def test_more_signatures_than_are_kept() -> None:
     engine = engine_of(node("n1", cpu="1000", memory="1000Gi", pods="2000"))
     for index in range(STATES_MAX + 50):
         assert engine.schedule(pod(f"p{index}", f"{index + 1}m")).node_name == "n1"
-    assert not engine._states, "a Pod that fits needs no state"
+    assert not engine.profile_set.states, "a Pod that fits needs no state"
     for index in range(STATES_MAX + 50):
-        assert "Insufficient cpu" in engine.decide(engine.parse(pod(f"q{index}", str(1000 + index)))).message
-    assert len(engine._states) == STATES_MAX
+        assert "Insufficient cpu" in engine.loop_calls.decide(engine.parse(pod(f"q{index}", str(1000 + index)))).message
+    assert len(engine.profile_set.states) == STATES_MAX
     assert engine.schedule(pod("again", "1m")).node_name == "n1"
     engine.table.check()
 
@@ -251,7 +251,7 @@ def test_a_pod_that_names_its_node_is_not_compared_with_others() -> None:
         return pod(name, "1", affinity={"nodeAffinity": required})
 
     assert [engine.schedule(daemon(f"a{index}", f"n{index}")).node_name for index in range(10)] == [f"n{index}" for index in range(10)]
-    assert not engine._states
+    assert not engine.profile_set.states
     assert engine.schedule(daemon("b", "n3")).message.startswith(
         "0/10 nodes are available: 1 Insufficient cpu, 9 node(s) didn't satisfy plugin(s) [NodeAffinity]. "
     )

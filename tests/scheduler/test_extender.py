@@ -84,8 +84,8 @@ def test_a_failed_ignorable_extender_is_skipped_with_one_warning(response, messa
     engine = engine_with(answering([], filter=response), ignorable=True)
     with pytest.warns(RuntimeWarning, match="went on without its verb filter") as caught:
         assert all(engine.schedule(pod(name, "1")).node_name for name in "ab")
-    assert [str(each.message) for each in caught] == engine.plugin_warnings()
-    assert message in engine.plugin_warnings()[0]
+    assert [str(each.message) for each in caught] == engine.profile_set.plugin_warnings()
+    assert message in engine.profile_set.plugin_warnings()[0]
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,7 @@ def test_the_best_float_wins_whatever_the_infeasible_nodes_have(base, scope, nor
         assert engine.explanation(pod("a", "3")).best() == [str(best + 2)]
         assert engine.schedule(pod("a", "3")).node_name == str(best + 2)
         engine.check()
-        assert engine.plugin_warnings() == []
+        assert engine.profile_set.plugin_warnings() == []
 
 
 @pytest.mark.parametrize(("scores", "expected"), [([1, 3], 33), ([1.0, 3.0], 1 / 3 * 100), ([1, 3.0], 1 / 3 * 100)])

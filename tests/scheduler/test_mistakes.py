@@ -72,7 +72,7 @@ def test_a_plugin_that_counts_by_itself_is_asked_again_despite_its_scope(count):
     engine = engine_of(20, Licences)
     with pytest.warns(RuntimeWarning, match="Licences.*Scope.CLUSTER"):
         assert nodes_of(engine, count + 10).count("") == 10
-    assert len(engine.plugin_warnings()) == 1
+    assert len(engine.profile_set.plugin_warnings()) == 1
 
 
 def test_a_score_is_computed_once_for_each_pod_and_audited_rarely():
@@ -132,7 +132,7 @@ def test_a_plugin_that_changes_a_pod_is_told_so(name, method):
     engine = engine_of(30, scalar_plugin(**{name: method}))
     with pytest.warns(RuntimeWarning, match=f"Mine: {name} changed a Pod"):
         nodes_of(engine, 10)
-    assert len(engine.plugin_warnings()) == 1
+    assert len(engine.profile_set.plugin_warnings()) == 1
 
 
 @pytest.mark.parametrize(("name", "text"), [("normalization", "reversed"), ("score_scope", "cluster"), ("filter_scope", "row")])
@@ -184,7 +184,7 @@ def test_compiled_code_refuses_none_as_a_pod():
     for method in (engine.table.gpus.need, engine.table.gpus.share, engine.table.gpus.reserve, engine.cache.forget):
         with pytest.raises(TypeError, match="None"):
             method(None)
-    for method in (engine.reserve, engine.nominator.add, engine.cache.assume):
+    for method in (engine.loop_calls.reserve, engine.nominator.add, engine.cache.assume):
         with pytest.raises(TypeError, match="None"):
             method(None, "n0")
 

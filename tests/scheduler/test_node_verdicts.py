@@ -34,7 +34,7 @@ def test_a_brief_rejection_equals_the_diagnosed_one_while_nodes_change(seed):
             name = f"n{rng.randrange(4 + 2 * step)}"
             engine.remove_node(name) if rng.random() < 0.2 else engine.add_node(random_node(rng, name))
         pod = random_pod(rng, f"p{step}")
-        brief, full = (engine.decide(engine.memo.info(pod), brief=brief) for brief in (True, False))
+        brief, full = (engine.loop_calls.decide(engine.memo.info(pod), brief=brief) for brief in (True, False))
         assert (brief.result, brief.message, brief.unschedulable_plugins) == (full.result, full.message, full.unschedulable_plugins)
         feasible_N = engine.state(pod).diagnosis().feasible_rows()
         assert bool(len(feasible_N)) == bool(brief.node_name)

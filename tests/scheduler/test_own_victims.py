@@ -95,5 +95,5 @@ def test_a_wrong_node_or_victim_is_named(function, message):
 def test_a_post_filter_that_decides_nothing_gets_a_warning(priority, message):
     engine = full_engine(plugin_of(lambda plugin, pod, state: PostFilterResult(node_name="only")))
     engine.schedule(builders.pod("new", cpu="1", priority=priority))
-    (warning,) = engine.plugin_warnings()
+    (warning,) = engine.profile_set.plugin_warnings()
     assert message in warning

@@ -37,7 +37,7 @@ def test_a_numpy_filter_runs_and_sees_the_present_pods(config):
         engine.add_node(node(name))
     decisions = engine.schedule_all(pod(f"web-{number}", "1m") for number in range(100))
     assert Counter(each.node_name for each in decisions) == {"a": 30, "b": 30, "c": 30, "": 10}
-    assert not engine.plugin_warnings()
+    assert not engine.profile_set.plugin_warnings()
 
 
 def test_a_pod_that_a_numpy_filter_has_rejected_starts_when_another_ends():
@@ -62,7 +62,7 @@ def test_a_filter_sees_what_reserve_has_counted():
     for number in range(20):
         engine.add_node(node(f"n{number}"))
     assert sum(bool(engine.schedule(pod(f"web-{number}", "1m")).node_name) for number in range(80)) == 70
-    assert not engine.plugin_warnings()
+    assert not engine.profile_set.plugin_warnings()
 
 
 class OpenNamespaces(ScalarPlugin):
@@ -87,7 +87,7 @@ def test_a_change_of_an_object_that_a_plugin_has_read_discards_its_results():
     for labels in ({}, {"open": "yes"}, {}):
         engine.set_object("namespaces", {"metadata": {"name": "default", "labels": labels}})
         assert {bool(engine.explanation(pod("web")).best()) for _ in range(30)} == {bool(labels)}
-    assert not engine.plugin_warnings()
+    assert not engine.profile_set.plugin_warnings()
 
 
 @pytest.mark.parametrize("method", ["reserve", "permit", "pre_bind", "bind", "post_bind"])

@@ -76,9 +76,9 @@ def test_a_new_disruption_budget_changes_the_victims_of_an_equal_pod() -> None:
         engine.add_node(node(name))
         engine.add_pod(pod(f"on-{name}", "4", on=name, labels={"app": name}))
     preemptor = engine.parse(pod("high", "4", priority=9))
-    assert engine.decide(preemptor).post_filter.node_name == "n0"
+    assert engine.loop_calls.decide(preemptor).post_filter.node_name == "n0"
     engine.set_object("poddisruptionbudgets", {"metadata": {"name": "first"}, "spec": {"selector": {"matchLabels": {"app": "n0"}}}})
-    assert engine.decide(preemptor).post_filter.node_name == "n1"
+    assert engine.loop_calls.decide(preemptor).post_filter.node_name == "n1"
 
 
 def test_a_nominated_pod_holds_no_room_once_it_is_removed_or_bound_elsewhere() -> None:

@@ -89,7 +89,7 @@ class Anything(ScalarPlugin):
 )
 def test_a_python_attempt_names_its_reason(reason, options, more):
     engine = engine_of(**options)
-    assert engine.decide(engine.parse(pod("p", "1", **more)), brief=True).python_reason == reason
+    assert engine.loop_calls.decide(engine.parse(pod("p", "1", **more)), brief=True).python_reason == reason
     assert engine.routes() == Routes(python={reason: 1})
 
 

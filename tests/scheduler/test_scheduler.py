@@ -336,8 +336,8 @@ def placements(batch_max: int, cpu: str, count: int) -> tuple[dict[str, str], li
     for index in range(count):
         world.call(create("pods", "default", {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"p{index:02}"}, "spec": spec}))
     alone = []
-    decide = world.scheduler.engine.decide
-    world.scheduler.engine.decide = lambda info, **how: alone.append(info) or decide(info, **how)
+    decide = world.scheduler.engine.loop_calls.decide
+    world.scheduler.engine.loop_calls.decide = lambda info, **how: alone.append(info) or decide(info, **how)
     world.scheduler.start()
     world.run()
     world.check()

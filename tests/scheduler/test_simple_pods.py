@@ -92,7 +92,7 @@ class World:
         self.rng = rng = Random(seed)
         config = random_config(rng, seed)
         self.engine, self.is_compiled = SchedulingEngine(config, kubernetes_version=self.version), is_compiled
-        self.placer = self.engine.placers["default-scheduler"]
+        self.placer = self.engine.profile_set.placers["default-scheduler"]
         self.may_preempt = any(each.name == "DefaultPreemption" for each in config.profiles[0].plugins)
         if not is_compiled:
             self.placer.compiled = NoCompiledCycle()
@@ -146,7 +146,7 @@ class World:
     def attempt(self, obj):
         engine, info = self.engine, self.engine.memo.info(obj)
         feasible = self.placer.feasible(info).tolist() if self.rng.random() < 0.2 else None
-        decision = engine.decide(info, brief=self.is_compiled)
+        decision = engine.loop_calls.decide(info, brief=self.is_compiled)
         outcome = decision.post_filter
         chosen = outcome.preemption.chosen if outcome and outcome.preemption else None
         was_compiled = not decision.node_name and not decision.has_diagnosis
@@ -156,7 +156,7 @@ class World:
             assert decision.message.partition("not eligible due to ")[2] == self.plain_ineligibility(obj, diagnosis)
         victims = chosen and ([each.key for each in chosen.victims], chosen.violation_count)
         if decision.node_name:
-            assert engine.reserve(info, decision.node_name) is None
+            assert engine.loop_calls.reserve(info, decision.node_name) is None
         elif chosen:
             self.preempt(info, chosen)
         elif outcome and outcome.clears_nomination:

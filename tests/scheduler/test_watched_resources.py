@@ -113,7 +113,7 @@ def test_no_cached_result_outlives_a_change_a_trial_or_a_copy(plugin):
     assert engine.get_object("podgroups", "default/shop") is None
     engine.remove_object(RESOURCE, allowing("a"))
     assert not engine.schedule(builders.pod("third")).node_name
-    assert engine.plugin_warnings() == []
+    assert engine.profile_set.plugin_warnings() == []
 
 
 @pytest.mark.parametrize("declared", [("deployments",), "deployments.apps", {"Deployment"}])
@@ -150,7 +150,7 @@ def test_an_unwatched_read_is_warned_of_once(read, name, remedy):
     engine = engine_with(reader(lambda objects: read(objects, name)))
     with pytest.warns(RuntimeWarning, match=f"the plugin Reader reads {name} .*{remedy}") as caught:
         assert engine.schedule(builders.pod("web")).node_name
-    assert [str(each.message) for each in caught] == engine.plugin_warnings()
+    assert [str(each.message) for each in caught] == engine.profile_set.plugin_warnings()
     assert len(caught) == 1
 
 
@@ -167,7 +167,7 @@ def test_a_read_of_what_the_scheduler_or_another_plugin_watches_is_not_warned_of
     engine = engine_with(reader(lambda objects: objects.all(name)), Allowed)
     engine.set_object(RESOURCE, allowing("*"))
     assert engine.schedule(builders.pod("web")).node_name
-    assert engine.plugin_warnings() == []
+    assert engine.profile_set.plugin_warnings() == []
 
 
 @pytest.mark.parametrize(

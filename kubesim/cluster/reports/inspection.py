@@ -57,7 +57,7 @@ def pending_causes(plane: ControlPlane, pod: Object, is_displaced: bool = False)
     except RuntimeError:  # no scheduler has been elected yet
         return []
     spec = pod["spec"]
-    if spec.get("nodeName") or plane.is_scheduler_down or not engine.has_profile(spec["schedulerName"]):
+    if spec.get("nodeName") or plane.is_scheduler_down or spec["schedulerName"] not in engine.profile_set:
         return []
     try:
         parsed = engine.parse(pod)
@@ -72,7 +72,7 @@ def explanation_of(plane: ControlPlane, pod: Object) -> Explanation:
 
     engine = plane.scheduler.engine
     # A scheduler that is down has missed changes. A new engine has them, but lacks the state of a user's code.
-    is_outdated = plane.is_scheduler_down and (engine.has_custom_plugins or plane.config.score is not None)
+    is_outdated = plane.is_scheduler_down and (engine.profile_set.has_custom_plugins or plane.config.score is not None)
     if plane.is_scheduler_down and not is_outdated:
         engine = fresh_engine(plane)
     explanation = engine.explanation(pod)

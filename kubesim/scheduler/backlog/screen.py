@@ -55,10 +55,10 @@ class BacklogScreen:
         self._gang_of = gang_of
         self._table, self._nominator, self._memo = engine.table, engine.nominator, engine.memo
         self._handle = Handle(
-            engine.table, engine.objects, engine.nominator, availability=engine.availability, release=engine.config.release
+            engine.table, engine.objects, engine.nominator, availability=engine.profile_set.availability, release=engine.config.release
         )
-        self._frameworks, self._placers = engine.frameworks, engine.placers
-        self.backlog = Backlog(engine.availability, self, GpuDevices.name)
+        self._frameworks, self._placers = engine.frameworks, engine.profile_set.placers
+        self.backlog = Backlog(engine.profile_set.availability, self, GpuDevices.name)
         self.backlog.events.update((ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN))
         self._watches = Watches(self.backlog)
         self._classes = PodClasses(engine.table, self.backlog, self._watches)

@@ -82,10 +82,10 @@ class BindingCycles:
         info = queued.info
         framework = self._engine.frameworks[info.facts.scheduler_name]
         binding = Binding(queued, framework, self._kernel.now_ns)
-        if not self._engine.assumptions.has_post_selection_plugins(info):  # no Permit or PreBind plugin applies to this Pod
+        if not self._engine.profile_set.assumptions.has_post_selection_plugins(info):  # no Permit or PreBind plugin applies to this Pod
             self._bind(binding)
             return
-        outcome = self._engine.permit(info, self._kernel.now_ns)
+        outcome = self._engine.loop_calls.permit(info, self._kernel.now_ns)
         if isinstance(outcome, tuple):  # (plugin, rejection)
             self.fail(queued, "Permit", *outcome)
         elif outcome is not None:
@@ -222,7 +222,7 @@ class BindingCycles:
 
     def _undo(self, binding: Binding, point: str, plugin: str, rejection: Rejection) -> None:
         """Unreserve and forget the Pod, and report why."""
-        self._engine.assumptions.forget(binding.info, binding.row)
+        self._engine.profile_set.assumptions.forget(binding.info, binding.row)
         self.fail(binding.queued, point, plugin, rejection)
 
     def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:

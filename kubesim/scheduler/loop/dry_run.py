@@ -151,7 +151,7 @@ class DryRun(ExitStack):
         if len(allowed_rows) <= 1:
             return int(allowed_rows[0]) if len(allowed_rows) else -1
         info = self.next_info
-        placer = self._engine.placers[info.facts.scheduler_name]
+        placer = self._engine.profile_set.placers[info.facts.scheduler_name]
         # A whole cycle would call an extender's filter verb again, and offer it the nodes that the limits forbid.
         if self._engine.filters.has_extenders:
             return placer.best_among(info, allowed_rows)
@@ -164,7 +164,7 @@ class DryRun(ExitStack):
 
     def _schedulers_row(self) -> int:
         """Return the node that the scheduler would choose for the next Pod without any limit; -1 if none fits."""
-        node_name = self._engine.decide(self.next_info, brief=True).node_name  # ``brief`` omits why each node was rejected
+        node_name = self._engine.loop_calls.decide(self.next_info, brief=True).node_name  # ``brief`` omits why each node was rejected
         return self._engine.row_of(node_name) if node_name else -1
 
 

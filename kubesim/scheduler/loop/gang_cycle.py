@@ -125,7 +125,7 @@ class GangTrial:
     def _try_member(self, queued: QueuedPod, trial: Trial) -> None:
         """Tentatively place one member, with preemption if necessary, and record its placement or its rejection."""
         table, pod = self._engine.table, queued.info
-        decision = self._engine.decide(pod, brief=True)  # with ``brief``, a rejection may lack the reason for each node
+        decision = self._engine.loop_calls.decide(pod, brief=True)  # with ``brief``, a rejection may lack the reason for each node
         if decision.node_name:
             placement = Candidate(table.find(decision.node_name), decision.node_name, victims=(), violation_count=0)
         else:

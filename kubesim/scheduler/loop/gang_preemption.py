@@ -64,6 +64,6 @@ def _matters_elsewhere(victim: PodInfo, selectors: list[Selector]) -> bool:
 def _all_fit(engine: SchedulingEngine, nodes: Nodes) -> bool:
     with Trial(engine) as trial:
         for pod, name in nodes.items():
-            if not engine.placers[pod.facts.scheduler_name].fits(pod, name) or trial.reserve(pod, name) is not None:
+            if not engine.profile_set.placers[pod.facts.scheduler_name].fits(pod, name) or trial.reserve(pod, name) is not None:
                 return False
     return True

@@ -86,8 +86,8 @@ class SchedulingLoop:
         engine: SchedulingEngine | None = None,
     ) -> None:
         self.kernel, self.link, self.publisher = kernel, link, publisher
-        if engine is not None and engine.tie_stream is not None:
-            kernel.adopt_rng(f"{name}/ties", engine.tie_stream)
+        if engine is not None and engine.profile_set.tie_stream is not None:
+            kernel.adopt_rng(f"{name}/ties", engine.profile_set.tie_stream)
         self.engine = engine = engine or SchedulingEngine(
             config,
             stream=kernel.rng(f"{name}/ties"),
@@ -109,12 +109,16 @@ class SchedulingLoop:
         engine.gangs.activate_unplaced = self._activate_unplaced
         self._last_activation: tuple[Gang, int] | None = None
         self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed, self._is_stopped)
-        self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
+        self.outcomes = Outcomes(kernel, self.queue, engine.profile_set.assumptions, publisher, self.bindings)
         self.requeues = RequeueLimit(kernel, self.queue, self.outcomes)
         self.errors = ErrorStreak(kernel, self.outcomes)
         kernel.standstill.sizes[name] = self._size
         # The compiled scheduling cycle of each profile, which can be used only if cycles take no time and call no extender.
-        cycles = {} if self.config.cycle_ns or self.config.extenders else {name: placer.compiled for name, placer in engine.placers.items()}
+        cycles = (
+            {}
+            if self.config.cycle_ns or self.config.extenders
+            else {name: placer.compiled for name, placer in engine.profile_set.placers.items()}
+        )
         gang_index = engine.gangs if gangs_are_atomic else None
         self.batches = BatchRunner(kernel, engine.table, self.outcomes, dict(cycles), self._attempt, gang_index, self.config.batch_max)
         self.wakeup = self.batches.wakeup  # ``wakeup.set()`` schedules a run of the loop
@@ -226,7 +230,7 @@ class SchedulingLoop:
     def _attempt(self, queued: QueuedPod, count_max: int) -> int:
         """Schedule a popped Pod, together with its gang or with identical Pods that follow it. Return the number of Pods handled.
 
-        ``count_max`` limits the number of identical Pods that are scheduled together. ``engine.alike`` gives the test for such Pods.
+        ``count_max`` limits the number of identical Pods that are scheduled together. ``LoopCalls.alike`` gives their test.
         """
         if self._clock.is_read:
             self._clock.take_request()  # drop one that was made for a different Pod
@@ -244,7 +248,7 @@ class SchedulingLoop:
     def _pop_alike(self, first: QueuedPod, count_max: int) -> list[QueuedPod]:
         if self.batches.chosen_node is not None:  # it must be asked about each Pod
             return []
-        return self.queue.pop_equivalent(self.engine.alike(first.info), count_max)
+        return self.queue.pop_equivalent(self.engine.loop_calls.alike(first.info), count_max)
 
     def use_chosen_nodes(self, node_of: Callable[[PodInfo], str | None] | None) -> None:
         """Bind each Pod to the node that ``node_of`` returns, which must have checked that it fits. None leaves it to the plugins."""
@@ -265,11 +269,11 @@ class SchedulingLoop:
         """Schedule consecutive Pods that no plugin can tell apart, as a batch where the engine can."""
         while pods:
             infos = [queued.info for queued in pods]
-            count = self.engine.place_run(infos)  # the number of leading Pods that it has assumed on nodes
+            count = self.engine.loop_calls.place_run(infos)  # the number of leading Pods that it has assumed on nodes
             for queued in pods[:count]:
                 self.outcomes.bind_assumed(queued)
             if not count:  # the engine could not place them in bulk, so decide the first Pod; a rejection may apply to the others too
-                decisions = self.engine.decide_first(infos, brief=True)
+                decisions = self.engine.loop_calls.decide_first(infos, brief=True)
                 count = len(decisions)
                 if self._clock.is_read:
                     self.retries.after_attempt(pods[:count], decisions[0].unschedulable_plugins)
@@ -281,7 +285,7 @@ class SchedulingLoop:
         """The engine's decision; None for a Pod that is being deleted."""
         if queued.info.is_terminating:
             return None
-        decision = self.engine.decide(queued.info, brief=True)  # with ``brief``, a rejection may lack its per-node diagnosis
+        decision = self.engine.loop_calls.decide(queued.info, brief=True)  # with ``brief``, a rejection may lack its per-node diagnosis
         if self._clock.is_read:
             self.retries.after_attempt([queued], decision.unschedulable_plugins)
         return decision

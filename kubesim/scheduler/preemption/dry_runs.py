@@ -36,7 +36,7 @@ VIOLATIONS, VICTIM_COUNT, CRITERIA_COUNT = 0, 3, 5  # two indexes into ``Candida
 class Preemption:
     """The result of a search: all candidate nodes that were found, the best of them, and the chosen one.
 
-    The compiled cycle keeps only the chosen one. ``SchedulingEngine.decide`` without ``brief`` gives all.
+    The compiled cycle keeps only the chosen one. ``LoopCalls.decide`` without ``brief`` gives all.
     """
 
     def __init__(self, candidates: Sequence[Candidate], best: Sequence[Candidate], chosen: Candidate) -> None:

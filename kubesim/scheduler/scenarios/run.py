@@ -176,7 +176,7 @@ class ScenarioRun:
 
     def _attempt(self, info: PodInfo) -> Object:
         """Run one scheduling cycle for a Pod, bind it if a node was found, and return its record."""
-        decision = self.engine.decide(info)
+        decision = self.engine.loop_calls.decide(info)
         record: Object = {"pod": info.key, "result": decision.result}
         self._describe_filters(record, info)
         if decision.result == SCHEDULED:

@@ -14,6 +14,6 @@ Building a scheduler takes longer than a short replay, so consecutive replays sh
 - ``studies/replay/run_factory.py:RunFactory`` keeps the setups for replays that the user steps through and resets, as in a Gymnasium
   environment. Single and vector environments both step a ``_core/replay/episodes.pyx:Episode``.
 
-So state that you add to the scheduler could leak into the next replay. Either reset it in the engine's ``restart``, or make it a cache
+So state that you add to the scheduler could leak into the next replay. Either reset it in ``EngineReuse.restart``, or make it a cache
 that updates itself from the node table's logs of changes. A property test compares reused engines with fresh ones.
 """

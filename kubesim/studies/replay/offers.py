@@ -173,7 +173,7 @@ class PodOffers:
             return
         limits = None if info.facts.group else self._node_limits.get(pod)
         rows = [] if limits is None or isinstance(limits, list) else (limits > 0).nonzero()[0].tolist()
-        if len(rows) == 1 and self._engine.is_sure_to_reserve(info, rows[0]):
+        if len(rows) == 1 and self._engine.loop_calls.is_sure_to_reserve(info, rows[0]):
             self._only_row = rows[0]
             del self._node_limits[pod]
         else:

@@ -255,7 +255,7 @@ class Player(JobFeed):
         """Let a run without a time limit stop if the scheduler's errors, or an autoscaler's futile launches, do not end."""
         self.has_time_limit = until_ns is not None
         self.scheduler.errors.on_endless = self._on_endless_errors if until_ns is None else None
-        if self.engine._plugins:
+        if self.engine.profile_set.user_parts.plugins:
             self.scheduler.retries.on_deferral = self._on_deferral
 
     def _on_deferral(self, info: PodInfo, plugin: str) -> bool:

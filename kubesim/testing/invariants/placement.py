@@ -21,7 +21,7 @@ def placeable_pods(cluster: Cluster) -> dict[str, str]:
     The result is empty if the scheduler has custom plugins or extenders, since they may have state that a new engine lacks.
     """
     waiting = list(filter(_waits_alone, cluster.objects("pods")))
-    if not waiting or cluster.parts.scheduler.engine.has_custom_plugins:
+    if not waiting or cluster.parts.scheduler.engine.profile_set.has_custom_plugins:
         return {}
     engine = fresh_engine(cluster.parts)
     nodes = {}

@@ -62,18 +62,18 @@ class Collector:
         self.earlier_uids: set[str] = set()  # Pods that were pending at a ``start``, and may be mere background for later ones
         self._is_selected: PodPredicate | None = None  # None while no metrics are being collected
         self._is_in_cycle = False  # whether a timed call is in progress
-        engine = testbed.scheduler.engine
+        calls = testbed.scheduler.engine.loop_calls
         # A scheduling cycle runs either in compiled code, which has the hook ``measure``, or in one of three methods of the engine. Time
         # all four. ``decide`` takes one Pod, and the other two methods take a batch of similar Pods. Each lambda maps a call's argument
         # and result to the Pods that the call has handled. ``measure`` is called with the untimed function and a Pod.
         testbed.scheduler.batches.measure = partial(self._timed, lambda pod, _: [pod])
-        self._wrap_with_timer(engine, "decide", lambda pod, _: [pod])
-        self._wrap_with_timer(engine, "decide_first", lambda batch, decisions: batch[: len(decisions)])
-        self._wrap_with_timer(engine, "place_run", lambda batch, count: batch[:count])
+        self._wrap_with_timer(calls, "decide", lambda pod, _: [pod])
+        self._wrap_with_timer(calls, "decide_first", lambda batch, decisions: batch[: len(decisions)])
+        self._wrap_with_timer(calls, "place_run", lambda batch, count: batch[:count])
 
-    def _wrap_with_timer(self, engine: object, method: str, pods_of: Callable[[Any, Any], Any]) -> None:
-        """Wrap a method of this engine instance with a timer, so that unmeasured schedulers have no overhead."""
-        setattr(engine, method, partial(self._timed, pods_of, getattr(engine, method)))
+    def _wrap_with_timer(self, calls: object, method: str, pods_of: Callable[[Any, Any], Any]) -> None:
+        """Wrap a method of this instance with a timer, so that unmeasured schedulers have no overhead."""
+        setattr(calls, method, partial(self._timed, pods_of, getattr(calls, method)))
 
     def _timed(self, pods_of: Callable[[Any, Any], Any], untimed: Callable[..., Any], argument: Any, **options: Any) -> Any:
         """Call ``untimed``, and charge its time to the Pods that ``pods_of`` finds. A call within another one is not timed again."""

@@ -87,7 +87,7 @@ def run(
     if plugins or score or config.profiles != default.profiles:
         engine = testbed.scheduler.engine
         outcome.plugins = dict(engine.routes().plugins)
-        outcome.warnings = [*map(str, engine.warnings), *engine.plugin_warnings()]
+        outcome.warnings = [*map(str, engine.warnings), *engine.profile_set.plugin_warnings()]
     return outcome
 
 

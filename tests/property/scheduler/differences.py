@@ -48,7 +48,7 @@ def numpy_totals(engine, pod):
 
 
 def assert_compiled_totals_equal_numpy(engine, pod):
-    placer = engine.placers[PROFILE]
+    placer = engine.profile_set.placers[PROFILE]
     try:
         placer.check(engine.memo.info(pod))
     except AssertionError as error:

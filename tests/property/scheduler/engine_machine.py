@@ -164,7 +164,7 @@ class EngineMachine(RuleBasedStateMachine):
     def preempt(self, template):
         """The victims stay on their node, as terminating Pods."""
         pod = self.new_pod(template)
-        post_filter = self.engine.decide(self.engine.parse(pod), brief=True).post_filter
+        post_filter = self.engine.loop_calls.decide(self.engine.parse(pod), brief=True).post_filter
         if not (post_filter and post_filter.preemption):
             return
         chosen = post_filter.preemption.chosen

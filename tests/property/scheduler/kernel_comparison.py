@@ -18,7 +18,7 @@ class Comparison:
 
     @property
     def scan(self):
-        return self.engine.placers[PROFILE].scanner.scan
+        return self.engine.profile_set.placers[PROFILE].scanner.scan
 
     def both(self, method, *arguments):
         for engine in (self.engine, self.model):

@@ -48,7 +48,9 @@ def new_engine(old, contents, pods):
     """
     needed = {pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME) for pod in pods}
     config = replace(old.config, profiles=tuple(each for each in old.config.profiles if each.scheduler_name in needed))
-    plugins = [each for each in old._plugins if config.enables(each.name)]  # any other would join the remaining profiles
+    plugins = [
+        each for each in old.profile_set.user_parts.plugins if config.enables(each.name)
+    ]  # any other would join the remaining profiles
     engine = SchedulingEngine(config, scheduler_plugins=plugins, copies_input=False)
     for resource, obj in contents.objects.items():
         if accepts(engine, resource):
@@ -87,7 +89,7 @@ def outcome_of(decision):
 def decide_aside(engine, pod, is_brief=True):
     """Return a Pod's decision and the search position after it, and leave the engine's position as it was."""
     position = search_position(engine)
-    decision = engine.decide(engine.parse(pod), brief=is_brief)
+    decision = engine.loop_calls.decide(engine.parse(pod), brief=is_brief)
     next_position = search_position(engine)
     set_search_position(engine, position)
     return decision, next_position
@@ -101,7 +103,7 @@ def probe(engine, pod, is_brief):
 
     # A stale score seldom changes which node is best. These Pods are the ones for which all nodes were scanned.
     if decision.node_name and not decision.is_nominated and not info.facts.node_rules.selects_by_name:
-        sums_N = engine.placers[info.facts.scheduler_name].scanner.scan.sums()
+        sums_N = engine.profile_set.placers[info.facts.scheduler_name].scanner.scan.sums()
         rows = np.flatnonzero(np.isfinite(sums_N))
         found["scores"] = dict(zip(map(engine.node_name_at, rows), (sums_N[rows] - sums_N.max()).tolist()))
     if not is_brief and "victims" in found:

@@ -90,7 +90,7 @@ def node(name, **more):
 def contents(engine):
     pods = {each["metadata"]["name"]: engine.pods(each["metadata"]["name"]) for each in engine.nodes()}
     reserved = [plugin.reserved for plugin in engine.frameworks["default-scheduler"].user_code.not_built_in]
-    return engine.nodes(), pods, reserved, list(engine.nominator), engine.tie_stream.position, list(engine.gangs.by_name)
+    return engine.nodes(), pods, reserved, list(engine.nominator), engine.profile_set.tie_stream.position, list(engine.gangs.by_name)
 
 
 class Mistakes(RuleBasedStateMachine):
@@ -173,7 +173,7 @@ class Mistakes(RuleBasedStateMachine):
         for each in (*self.engine.nodes(), self.engine.node("a"), *self.engine.pods("a")):
             each["metadata"].clear()
 
-    @precondition(lambda self: self.engine.has_custom_plugins)
+    @precondition(lambda self: self.engine.profile_set.has_custom_plugins)
     @rule(point=st.sampled_from(POINTS), earlier_count=st.integers(0, 2), is_nominated=st.booleans())
     def schedule_with_failing_plugin(self, point, earlier_count, is_nominated):
         drawn[point] += 1

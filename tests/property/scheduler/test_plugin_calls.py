@@ -120,7 +120,7 @@ def play(seed):
             engine.add_node(random_node(rng, rng.randrange(node_count + 2)))
         elif rng.random() < 0.1 and engine.nodes():
             engine.remove_node(rng.choice(engine.nodes())["metadata"]["name"])
-    return [*log, engine.plugin_warnings()]
+    return [*log, engine.profile_set.plugin_warnings()]
 
 
 def both_logs(seed):

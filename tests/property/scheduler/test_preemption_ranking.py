@@ -122,10 +122,10 @@ def check_search(engine, new_pod, expected):
     searches = []
     search = dry_runs.DryRuns.search
     with (
-        patch.object(engine.placers[PROFILE], "compiled", NoCompiledCycle()),
+        patch.object(engine.profile_set.placers[PROFILE], "compiled", NoCompiledCycle()),
         patch.object(dry_runs.DryRuns, "search", lambda self, wanted: searches.append(self) or search(self, wanted)),
     ):
-        found = engine.decide(engine.parse(new_pod)).post_filter.preemption
+        found = engine.loop_calls.decide(engine.parse(new_pod)).post_filter.preemption
     assert {each.node_name: (each.ranking_key(), victims_of(each)) for each in found.candidates} == expected
 
     # The search ranks by numbers of its own, and builds a candidate only afterwards.
@@ -144,14 +144,14 @@ def check_each_choice(engine, new_pod, expected):
     remaining = dict(expected)
     for name in sorted(expected, key=lambda name: expected[name][0]):
         check_search(engine, new_pod, remaining)
-        decision = engine.decide(engine.parse(new_pod), brief=True)
+        decision = engine.loop_calls.decide(engine.parse(new_pod), brief=True)
         assert not decision.has_diagnosis, "the compiled cycle has not run"
         chosen = decision.post_filter.preemption.chosen
         (violation_count, *_), victims = expected[name]
         assert (chosen.node_name, chosen.violation_count, victims_of(chosen)) == (name, violation_count, victims)
         engine.remove_node(name)
         del remaining[name]
-    outcome = engine.decide(engine.parse(new_pod), brief=True).post_filter
+    outcome = engine.loop_calls.decide(engine.parse(new_pod), brief=True).post_filter
     assert outcome is None or outcome.preemption is None
 
 

@@ -28,7 +28,7 @@ def engine_of(bound: dict[str, Any], nominated: dict[str, tuple[Any, str]]) -> S
 
 
 def decided(engine: SchedulingEngine, waiting: Any) -> tuple[str, str, list[str]]:
-    decision = engine.decide(engine.memo.info(waiting))
+    decision = engine.loop_calls.decide(engine.memo.info(waiting))
     preemption = decision.post_filter and decision.post_filter.preemption
     return decision.node_name, decision.message, [victim.key for victim in preemption.chosen.victims] if preemption else []
 

@@ -78,7 +78,7 @@ def test_all_rows_at_once_are_each_row_alone() -> None:
             pod = using("new", *CLAIMS[: 1 + stream.below(3)])
             seen |= {(plugin, code) for plugin, codes in codes_of(engine, pod).items() for code in codes}
             if step % 5 == 4:
-                engine.placers["default-scheduler"].check(engine.memo.info(pod))
+                engine.profile_set.placers["default-scheduler"].check(engine.memo.info(pod))
         fresh = engine_of(there, [(resource, obj) for resource in STORAGE_RESOURCES for obj in engine.objects.all(resource)])
         assert codes_of(fresh, using("new", "c1")) == codes_of(engine, using("new", "c1")), seed
         engine.check()

@@ -101,8 +101,8 @@ class _Backend(NodeFaults):
         mask_T = np.asarray(plan.infos)[plan.info_T, 0]  # the mask of each template
         _, first_template_M = np.unique(mask_T, return_index=True)
         self._sample_M = list(map(self._sample_of, first_template_M.tolist()))
-        self._verdicts_M = [cast(NodeVerdicts, engine.plain_profile().verdicts(pod)) for pod in self._sample_M]
-        self._hints = engine.plain_profile().queueing_hints()
+        self._verdicts_M = [cast(NodeVerdicts, engine.profile_set.plain_profile().verdicts(pod)) for pod in self._sample_M]
+        self._hints = engine.profile_set.plain_profile().queueing_hints()
         self._exclusions: dict[tuple[int, frozenset[Any]], int] = {}  # (a mask, why it excludes nodes) -> a serial number
         self._read_masks(row=0)
 

@@ -57,9 +57,9 @@ def plan_for(engine: SchedulingEngine, config: ClusterConfig, trace: Trace) -> P
     """Return the plan for a trace's templates and resources. The engine has only the nodes."""
     assert config.scheduler is not None
     plan = Plan()
-    profile = engine.plain_profile()
+    profile = engine.profile_set.plain_profile()
     # This names the random numbers that break ties between nodes. Without them, the first row wins.
-    plan.stream_name = "" if engine.tie_stream is None else TIES
+    plan.stream_name = "" if engine.profile_set.tie_stream is None else TIES
     _set_times(plan, config)
     # Each of these steps raises Unsupported if the replay needs the general loop.
     check_profile(config.scheduler)
@@ -184,7 +184,7 @@ def selectors_of(template: Template) -> str:
 
 def mask_of_template(plan: Plan, engine: SchedulingEngine, template: Template) -> Mask:
     """Return the mask of a template that the plan need not have. Raises Unsupported."""
-    return _mask_of(plan, engine.plain_profile(), engine.parse(sample_pod(template)))
+    return _mask_of(plan, engine.profile_set.plain_profile(), engine.parse(sample_pod(template)))
 
 
 def _mask_of(plan: Plan, profile: PlainProfile, pod: PodInfo) -> Mask:

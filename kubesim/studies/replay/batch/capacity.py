@@ -267,7 +267,7 @@ class NodeCapacity:
     def _allowed(self, pod: PodInfo, rows: Ints) -> Bools:
         """Return which of these nodes a Pod may use, according to the built-in filter plugins that depend only on the node."""
         engine = self._player.engine
-        if engine.has_profile(pod.facts.scheduler_name):
+        if pod.facts.scheduler_name in engine.profile_set:
             return engine.filters.allowed_when_empty(pod, rows)
         return np.asarray(self.table.alive_N[rows] != 0)
 

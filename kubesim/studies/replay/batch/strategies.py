@@ -99,7 +99,7 @@ def preempting_jobs(player: Player, columns: JobColumns, has_other_pods: bool) -
     may_have_victims = has_other_pods or trace.objects is not None or len(priorities) > 1
     if not may_have_victims:
         return np.zeros(trace.job_count, bool)
-    may_preempt = cache(player.engine.may_preempt)
+    may_preempt = cache(player.engine.profile_set.may_preempt)
 
     def may_template_preempt(template: int) -> bool:
         if SEGMENT_LABEL in trace.templates[template].labels:  # a job with a topology never does

@@ -21,7 +21,7 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.rng import Stream
 from kubesim.observe.recorder import NodeState
 from kubesim.results.node_history import NodeVersions
-from kubesim.scheduler import GangScheduling, GangTopology, NodeTable, PodInfo, SchedulerConfig, SchedulingEngine
+from kubesim.scheduler import EngineReuse, GangScheduling, GangTopology, NodeTable, PodInfo, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.workload.traces.trace import Trace
 
@@ -57,6 +57,7 @@ class FixedNodes:
 
     def __init__(self, engine: SchedulingEngine, config: ClusterConfig, trace: Trace) -> None:
         self.engine = engine
+        self._reuse = EngineReuse(engine)
         nodes = sorted(config.nodes, key=name_of)
         self.versions = NodeVersions({name_of(node): [NodeState(0, node, ready=True)] for node in nodes})
         self.templates: ParsedTemplates = {}
@@ -85,32 +86,32 @@ class FixedNodes:
             return False
         if self._has_score != (config.score is not None):
             return False
-        return config.scheduler is self._scheduler_config or self.engine.can_take_profiles(config.scheduler)
+        return config.scheduler is self._scheduler_config or self._reuse.can_take_profiles(config.scheduler)
 
     def use_profiles(self, config: ClusterConfig) -> None:
         """Give the engine the profiles of a configuration that it ``suits``, and its score function."""
         if config.score is not None:
-            self.engine._kubesim_replace_score(config.score)
+            self.engine.profile_set.replace_score(config.score)
         if self._scheduler_config is not config.scheduler:
-            self.engine.set_profiles(_with_built_in_plugins(config))
+            self._reuse.set_profiles(_with_built_in_plugins(config))
             self._scheduler_config = config.scheduler
             self.plans = {}
             self.capacity = None
 
     def forget_samples(self) -> None:
         """Drop what the engine has cached about sample Pods, which were parsed to prepare a run, but never placed."""
-        self.engine.restart(keeps_profiles=True)
+        self._reuse.restart(keeps_profiles=True)
 
     def vacate(self, trace: Trace) -> Callable[[], NodeTable]:
         """Remove all that the run of ``trace`` has left in the engine.
 
         The user may still ask for that run's final state, so this returns a function that rebuilds its node table, with the Pods.
         """
-        placements = self.engine.remove_all_pods()
+        placements = self._reuse.remove_all_pods()
         self.engine.node_table().reserved_gpus = None
         # Preemption may leave particular Pods in the plugins' caches. The profiles, which hold the plugins, must then be rebuilt.
         may_have_preempted = len({template.spec.get("priority", 0) for template in trace.templates}) > 1
-        has_profiles = self.engine.restart(keeps_profiles=not may_have_preempted)
+        has_profiles = self._reuse.restart(keeps_profiles=not may_have_preempted)
         if not has_profiles:
             self._scheduler_config = None
         return partial(_table_with, self.engine.node_table(), placements)

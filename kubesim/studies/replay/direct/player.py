@@ -90,7 +90,7 @@ class DirectPlayer(Player, TraceFeed):
         kernel.run_due(origin_ns)
 
         if spare is None:
-            nodes = self._add_first_nodes(config, with_kubelet_fields=needs_kubelet_fields or self.engine.has_custom_plugins)
+            nodes = self._add_first_nodes(config, with_kubelet_fields=needs_kubelet_fields or self.engine.profile_set.has_custom_plugins)
         else:
             self._take_over_nodes(spare)
         self._fixed_nodes = spare
@@ -168,7 +168,7 @@ class DirectPlayer(Player, TraceFeed):
 
     def begin_whole_run(self) -> None:
         """As in ``Player``."""
-        for score in self.engine._kubesim_score_functions():
+        for score in self.engine.profile_set.score_functions():
             score.begin_run(WholeRun(self.trace.pod_count))
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:

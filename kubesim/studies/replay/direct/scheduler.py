@@ -78,7 +78,7 @@ class DirectScheduler(SchedulingLoop):
         is_table = trace.objects is None
         info_factory = self._new_info_factory(trace) if is_table else None  # without one, it calls ``info_of_object``
         events = (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)  # the cluster events that it reports to the scheduling queue
-        maintains_objects = self.engine.has_custom_plugins or not is_table
+        maintains_objects = self.engine.profile_set.has_custom_plugins or not is_table
         return SchedulerWatcher(self, steps, info_factory, events, maintains_objects)
 
     def _new_info_factory(self, trace: Trace) -> PodInfoFactory:

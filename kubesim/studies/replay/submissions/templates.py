@@ -72,7 +72,7 @@ class SpareTemplates:
     def __init__(self, player: ArrayPlayer, capacity: NodeCapacity | None) -> None:
         trace = player.trace
         self._plan = plan = player.shared_plan
-        self._profile = player.engine.plain_profile()
+        self._profile = player.engine.profile_set.plain_profile()
         self._capacity = capacity
         self._templates = trace.templates = list(trace.templates)
         self._spare_masks = list(range(len(plan.allowed_MB) - trace.spare_mask_count, len(plan.allowed_MB)))
