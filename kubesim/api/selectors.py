@@ -333,7 +333,8 @@ def from_object(selector: Mapping[str, Any] | None) -> Selector:
 def as_text(selector: SelectorSource, label_selector: SelectorSource = "") -> str:
     """Return a selector that a user has passed as text, as a dict of labels, or as a LabelSelector object, in kubectl's syntax.
 
-    ``label_selector`` is the argument's former name. Raises ValueError for an invalid dict, and TypeError for another type.
+    Programs that follow the manual of 0.19.0 may pass it as ``label_selector``. Raises ValueError for an invalid dict, and TypeError for
+    another type.
 
     >>> as_text({"app": "web"})
     'app=web'

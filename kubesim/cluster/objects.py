@@ -98,11 +98,11 @@ class ObjectsMixin:
         return self._call("get", kind, namespace, name)
 
     def list(
-        self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
+        self, kind: str, namespace: str = "", selector: SelectorSource = "", *, label_selector: SelectorSource = ""
     ) -> builtins.list[Object]:
         """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names.
 
-        ``selector`` is a label selector such as ``"app=web"``, or a dict of labels. ``label_selector`` is its former name.
+        ``selector`` is a label selector such as ``"app=web"``, or a dict of labels.
 
         ``objects`` reads without copying. To create many Pods, ``apply`` them as one list, which is cheaper than a call for each.
         """

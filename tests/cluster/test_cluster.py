@@ -65,7 +65,7 @@ def test_objects_are_plain_dicts() -> None:
     (stored,) = cluster.apply(pod("one", labels={"tier": "a"}))
     assert type(stored) is dict
     assert cluster.get("Pod", "one") == stored
-    assert cluster.list("pods", label_selector="tier=a") == [stored]
+    assert cluster.list("pods", selector="tier=a") == [stored]
     assert cluster.list("pods", "default", "tier=b") == []
     with pytest.raises(ApiError, match='pods "two" not found'):
         cluster.get("Pod", "two")

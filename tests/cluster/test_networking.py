@@ -26,7 +26,7 @@ def cluster() -> Iterator[Cluster]:
 
 def test_a_service_reaches_every_pod_and_nobody_else(cluster: Cluster) -> None:
     hits = Counter(cluster.connect("client", "http://web").pod for _ in range(60))
-    assert {f"default/{pod['metadata']['name']}" for pod in cluster.list("Pod", label_selector="app=web")} == set(hits)
+    assert {f"default/{pod['metadata']['name']}" for pod in cluster.list("Pod", selector="app=web")} == set(hits)
 
 
 def test_hops_tell_the_way(cluster: Cluster) -> None:
@@ -56,12 +56,12 @@ def test_outcomes(cluster: Cluster, source: str | None, url: str, outcome: str, 
 
 
 def test_a_port_that_nobody_listens_on_is_refused(cluster: Cluster) -> None:
-    ip = cluster.list("Pod", label_selector="app=web")[0]["status"]["podIP"]
+    ip = cluster.list("Pod", selector="app=web")[0]["status"]["podIP"]
     assert cluster.connect("client", f"http://{ip}:9").outcome == "refused"
 
 
 def test_a_policy_closes_and_says_so(cluster: Cluster) -> None:
-    name = cluster.list("Pod", label_selector="app=web")[0]["metadata"]["name"]
+    name = cluster.list("Pod", selector="app=web")[0]["metadata"]["name"]
     assert cluster.can_connect("client", name, 8080)
     spec = {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"]}
     cluster.apply({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "deny"}, "spec": spec})
@@ -72,7 +72,7 @@ def test_a_policy_closes_and_says_so(cluster: Cluster) -> None:
 
 def test_cut_links_and_dead_nodes_time_out_until_they_are_back(cluster: Cluster) -> None:
     home = cluster.get("Pod", "client")["spec"]["nodeName"]
-    far = next(pod for pod in cluster.list("Pod", label_selector="app=web") if pod["spec"]["nodeName"] != home)
+    far = next(pod for pod in cluster.list("Pod", selector="app=web") if pod["spec"]["nodeName"] != home)
     url = f"http://{far['status']['podIP']}:8080"
     cluster.network.links.partition([home], [far["spec"]["nodeName"]])
     assert f"the link between {home} and {far['spec']['nodeName']} is cut" == cluster.connect("client", url).hops[-1]
@@ -88,7 +88,7 @@ def test_cut_links_and_dead_nodes_time_out_until_they_are_back(cluster: Cluster)
 def test_a_stopped_kube_proxy_keeps_its_old_rules(cluster: Cluster) -> None:
     home = cluster.get("Pod", "client")["spec"]["nodeName"]
     cluster.network.proxies.stop(home)
-    old = {pod["status"]["podIP"] for pod in cluster.list("Pod", label_selector="app=web")}
+    old = {pod["status"]["podIP"] for pod in cluster.list("Pod", selector="app=web")}
     cluster.scale("Deployment", "web", 0)
     cluster.run_until_converged()
     stale = cluster.connect("client", "http://web")

@@ -64,7 +64,7 @@ def test_containers(cluster: Cluster) -> None:
     assert (used["main"], used["side"]["cpu"]) == ({"cpu": "250000000n", "memory": "0"}, "0")
     assert 17 * 1024 <= int(used["side"]["memory"].removesuffix("Ki")) <= 18 * 1024
     assert [each["metadata"]["name"] for each in cluster.list("PodMetrics", "default")] == ["db", "web"]
-    assert [each["metadata"]["name"] for each in cluster.list("PodMetrics", label_selector="app=web")] == ["web"]
+    assert [each["metadata"]["name"] for each in cluster.list("PodMetrics", selector="app=web")] == ["web"]
 
 
 def test_a_field_selector_selects_by_name_and_namespace(cluster: Cluster) -> None:
