@@ -4,6 +4,8 @@
 Pods when the job arrives. ``direct/`` and ``trace_player.py`` implement it for the two modes, and ``batch/`` has the queues that can hold
 jobs back.
 
+A *unit* is a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace.
+
 To start quickly, a direct replay must not import the apiserver, the controllers or the kubelets, which are half of kubesim's modules. That
 is why ``studies/`` imports them inside functions. tests/studies/test_imports.py checks this.
 

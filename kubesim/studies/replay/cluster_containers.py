@@ -6,7 +6,7 @@ The kubelets report here when a container of the trace starts or exits. A contai
 - A container is *scripted* if a custom model, a Behavior or a fault decides when and how it exits. The kubelet ends such a container, and
   the record only observes it.
 
-A *unit* is a gang, or one Pod of any other job. A *worker* is the kubelet's state for one Pod. ``pod`` is an index into the trace.
+A *worker* is the kubelet's state for one Pod. ``pod`` is an index into the trace.
 """
 
 from collections.abc import Mapping

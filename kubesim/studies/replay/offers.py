@@ -3,7 +3,7 @@
 This serves two purposes. The paused Pod can be *offered* to user code: ``next_offer`` returns it, and ``choose`` takes the chosen node. Or
 a batch queue can limit which nodes a job uses, with ``confine``, or keep it off all nodes, with ``forbid``.
 
-A *unit* is a gang, or one Pod of any other job. Pods are identified by their index in the trace, and nodes by their row in the node table.
+Pods are identified by their index in the trace, and nodes by their row in the node table.
 """
 
 from collections.abc import Callable, Sequence

@@ -54,8 +54,7 @@ class Player(JobFeed):
     """Creates the Pods of each job when it arrives. A Pod that is preempted or evicted is created again; in a gang, all Pods are.
 
     Pods and jobs are identified by their indices in ``trace``, and nodes by their row in the scheduler's node table. An *attempt* is one
-    creation of a Pod. A *unit* is a gang or a single Pod, and is identified by the index of its first Pod. The callbacks run at the moment
-    when an apiserver would store the change.
+    creation of a Pod. The callbacks run at the moment when an apiserver would store the change.
 
     Attributes:
         kernel (Kernel): The event loop. The trace's time 0 is ``origin_ns`` on its clock.

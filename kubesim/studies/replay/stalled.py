@@ -2,7 +2,7 @@
 
 Karpenter expires nodes after a fixed lifetime, and an evicted Pod of a trace loses the work that it has not saved. Without this check, a
 replay with such a Pod would not end. A trace is a table of recorded jobs, and the ``Player`` replays it. Pods and jobs are identified by
-their index in the trace. A *unit* is a gang, or one Pod of any other job.
+their index in the trace.
 """
 
 from collections.abc import Iterator

@@ -7,4 +7,6 @@ next. The modules here build the dispatcher's inputs, and show its state to user
 - The queue tracks free resources itself. It makes a dry run of the scheduler only if amounts alone do not tell whether a job fits.
 - A node autoscaler is told of the waiting jobs directly, not through pending Pods. Pending Pods would start in the scheduler's order
   instead of the queue's.
+
+A *unit* is a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace.
 """

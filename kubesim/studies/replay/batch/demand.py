@@ -4,9 +4,8 @@ The Pods of these jobs are not created, because the scheduler would then place t
 is given *queued Pods* directly, as it would be by a ProvisioningRequest of Kueue, and treats them like unschedulable Pods. The compiled
 ``Demand`` chooses which jobs to show.
 
-A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. The suffix of an array's name gives its
-dimensions: J jobs, P Pods, R resources, L node pools, K kinds of jobs (see ``_kinds``), and S shapes of jobs, which are their distinct
-requests.
+The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources, L node pools, K kinds of jobs (see ``_kinds``), and S
+shapes of jobs, which are their distinct requests.
 """
 
 import numpy as np

@@ -7,7 +7,7 @@ A *mask* is the set of nodes that a job may use, by its selectors and toleration
 they reject both now and when empty. That is wrong for a filter that passes a node because of its Pods, such as one that keeps a client
 beside its server. If the filters pass a removed node, the narrowed mask is therefore *disproved*, and the job gets its whole mask back.
 
-A *unit* is a gang, or one Pod of any other job. The suffixes of arrays are N node rows, and S sample Pods.
+The suffixes of arrays are N node rows, and S sample Pods.
 """
 
 from collections.abc import Hashable, Iterable

@@ -1,7 +1,6 @@
 """Wake a batch queue when the time or the measured usage may change what a user's scheduler plugin says about a waiting job.
 
 The queue asks the plugins in trials, about Pods that do not exist yet. So the scheduler's own retries do not reach these jobs.
-A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod.
 """
 
 from collections.abc import Callable, Sequence
