@@ -30,6 +30,7 @@ from kubesim._core.batch.ranking cimport Ranked, precedes
 from kubesim._core.batch.share_keys cimport Key, compare_keys, deflation_of, key_precedes, merge_bounds
 from kubesim._core.batch.shares cimport Account, FairShares
 from kubesim._core.batch.summaries cimport POD_COUNT
+from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.steps cimport Fifo, is_empty, pop, push
 
 import numpy as np
@@ -50,7 +51,6 @@ cdef struct Subtree:
 
     # Only with shares:
     int32_t previous_lane, next_lane  # of a lane, the neighbours in its owner's list
-    Key bound                         # above the lanes, a key that none of its visible members precedes
 
 
 cdef Ranked NO_MEMBER = Ranked(INFINITY, INT32_MIN, NO_JOB)
@@ -74,10 +74,12 @@ cdef class LaneOrder(Order):
     cdef int measure
     cdef Partitions partitions   # None if the filter has no sizes
 
-    cdef Subtree *subtrees
-    cdef int64_t *minimum_TX     # the minimum profile of each subtree's members
-    cdef Py_ssize_t capacity     # of both
-    cdef int32_t root, first_unused
+    cdef object memory           # the array that has ``records``
+    cdef char *records           # each subtree, followed by the minimum profile of its members
+    cdef Py_ssize_t record_bytes
+    cdef int32_t root
+    cdef int32_t last_index      # the highest that a subtree has had
+    cdef int32_t first_unused    # of the subtrees up to that one; NO_SUBTREE if all are in use
     cdef int32_t *leaf_J         # NO_SUBTREE unless the job is in the tree
     cdef Py_ssize_t leaf_count
 
@@ -88,6 +90,7 @@ cdef class LaneOrder(Order):
 
     # Only with shares:
     cdef FairShares shares
+    cdef Key *bound_T            # above the lanes, a key that none of a subtree's visible members precedes
     cdef Fifo joined_jobs        # the members that enter the tree with the next ranking
     cdef int32_t *first_lane_O
     cdef int32_t *waiting        # the owners that have a lane, in no order
@@ -109,6 +112,7 @@ cdef class LaneOrder(Order):
         self.is_hidden_J = <uint8_t *> zeroed(count)
         self.last_job = -1
         self.shares = shares
+        allocate_subtrees(self, count)
         if shares is not None:
             self.joined_jobs = Fifo()
             self.first_lane_O = <int32_t *> zeroed(shares.owner_count * sizeof(int32_t))
@@ -116,13 +120,15 @@ cdef class LaneOrder(Order):
             self.position_O = <int32_t *> zeroed(shares.owner_count * sizeof(int32_t))
 
     def __dealloc__(self):
-        PyMem_Free(self.subtrees)
-        PyMem_Free(self.minimum_TX)
+        PyMem_Free(self.bound_T)
         PyMem_Free(self.leaf_J)
         PyMem_Free(self.is_hidden_J)
         PyMem_Free(self.first_lane_O)
         PyMem_Free(self.waiting)
         PyMem_Free(self.position_O)
+
+    cdef inline Subtree *at(self, Py_ssize_t index) noexcept:
+        return <Subtree *> (self.records + index * self.record_bytes)
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         cdef bint joins = is_member and not self.is_member_J[job]
@@ -175,7 +181,7 @@ cdef class LaneOrder(Order):
             hide(self, self.last_job)
         self.best = NO_MEMBER
         if self.root and passes_all(self.job_filter):
-            self.best = self.subtrees[self.root].first
+            self.best = self.at(self.root).first
         elif self.root:
             search(self, self.root)
         return -1 if self.best.job == NO_JOB else self.best.job
@@ -206,7 +212,7 @@ cdef inline Ranked rank_of(LaneOrder self, Py_ssize_t job) noexcept:
 
 cdef Key *write_keys(LaneOrder self, Py_ssize_t index, Key *keys) noexcept:
     """Write a key for each member of a subtree, and return the address after the last. Without shares, its time stands in for one."""
-    cdef const Subtree *subtree = &self.subtrees[index]
+    cdef const Subtree *subtree = self.at(index)
     if subtree.bit != LEAF:
         return write_keys(self, subtree.children[1], write_keys(self, subtree.children[0], keys))
     cdef Ranked rank = rank_of(self, subtree.earliest)
@@ -218,11 +224,16 @@ cdef Key *write_keys(LaneOrder self, Py_ssize_t index, Key *keys) noexcept:
 
 cdef inline bint search(LaneOrder self, Py_ssize_t index) except -1:
     """Lower ``best`` to the first job of a subtree that passes the filter."""
-    cdef Subtree *subtree = &self.subtrees[index]
+    cdef Subtree *subtree = self.at(index)
     if has_no_candidate(self, subtree):
         return True
-    if not precedes(&subtree.first, &self.best):
-        return False
+    return precedes(&subtree.first, &self.best) and filter_and_search(self, index)
+
+
+cdef bint filter_and_search(LaneOrder self, Py_ssize_t index) except -1:
+    """Do the work of ``search`` for a subtree that it cannot skip. This is a call, while the tests that skip one are inlined."""
+    cdef Subtree *subtree = self.at(index)
+    prefetch_children(self, subtree)
     cdef int verdict = judge(self, index)
     cdef bint are_all_too_large = search_within(self, subtree) if verdict == PASSES else verdict == TOO_LARGE
     if are_all_too_large:
@@ -230,13 +241,13 @@ cdef inline bint search(LaneOrder self, Py_ssize_t index) except -1:
     return are_all_too_large
 
 
-cdef bint search_within(LaneOrder self, const Subtree *subtree) except -1:
-    """Do the work of ``search`` for a subtree that passes the filter."""
+cdef inline bint search_within(LaneOrder self, const Subtree *subtree) except -1:
+    """Search a subtree that passes the filter."""
     if subtree.bit == LEAF:
         self.best = subtree.first
         return False
     # Search the child with the first member first, since its result often rules out the other child.
-    cdef bint side = self.subtrees[subtree.children[1]].first.job == subtree.first.job
+    cdef bint side = self.at(subtree.children[1]).first.job == subtree.first.job
     cdef bint are_all_too_large = search(self, subtree.children[side])
     return search(self, subtree.children[not side]) and are_all_too_large
 
@@ -252,8 +263,17 @@ cdef inline bint has_no_candidate(LaneOrder self, const Subtree *subtree) noexce
 
 cdef inline int judge(LaneOrder self, Py_ssize_t index) except -1:
     """Return what the filter says of a subtree's minimum profile."""
-    cdef const Subtree *subtree = &self.subtrees[index]
-    if subtree.bit == LEAF:
+    cdef const Subtree *subtree = self.at(index)
+    if subtree.bit == LEAF and self.job_filter.quota is not None:  # without quotas, a leaf's record has the job's present profile
         return self.job_filter.judge_job(subtree.earliest)
     cdef Py_ssize_t owner = SEVERAL if self.job_filter.quota is None else subtree.owner
     return self.job_filter.judge(minimum_of(self, index), owner, subtree.partition)
+
+
+cdef inline void prefetch_children(LaneOrder self, const Subtree *subtree) noexcept:
+    """Begin to load the records that a search needs next, while the filter works."""
+    cdef int side
+    if subtree.bit != LEAF:
+        for side in range(2):
+            prefetch(self.at(subtree.children[side]))
+            prefetch(minimum_of(self, subtree.children[side]))

@@ -45,7 +45,7 @@ cdef inline bint is_passed_over(LaneOrder self, const Key *found) noexcept:
 
 cdef inline bint search_by_shares(LaneOrder self, Py_ssize_t index, Key bound) except -1:
     """Lower ``best_key`` to the first job that passes the filter, of a lane or of a subtree above the lanes."""
-    cdef Subtree *subtree = &self.subtrees[index]
+    cdef Subtree *subtree = self.at(index)
     if has_no_candidate(self, subtree):
         return True
     bound.used_share = <float> (bound.used_share * self.deflation)
@@ -54,13 +54,14 @@ cdef inline bint search_by_shares(LaneOrder self, Py_ssize_t index, Key bound) e
     cdef int verdict = PASSES if passes_all(self.job_filter) else judge(self, index)
     cdef bint are_all_too_large = verdict == TOO_LARGE
     if verdict == PASSES:
-        are_all_too_large = search_children(self, subtree) if subtree.owner == SEVERAL else search_lane(self, subtree)
+        are_all_too_large = search_children(self, index) if subtree.owner == SEVERAL else search_lane(self, subtree)
     if are_all_too_large:
         subtree.too_large_at = self.partitions.version
     return are_all_too_large
 
 
-cdef bint search_children(LaneOrder self, Subtree *subtree) except -1:
+cdef bint search_children(LaneOrder self, Py_ssize_t index) except -1:
+    cdef const Subtree *subtree = self.at(index)
     cdef Key bounds[2]
     bounds[0] = bound_of(self, subtree.children[0])
     bounds[1] = bound_of(self, subtree.children[1])
@@ -68,9 +69,9 @@ cdef bint search_children(LaneOrder self, Subtree *subtree) except -1:
     cdef bint side = key_precedes(&bounds[1], &bounds[0])
     cdef bint are_all_too_large = search_by_shares(self, subtree.children[side], bounds[side])
     are_all_too_large &= search_by_shares(self, subtree.children[not side], bounds[not side])
-    subtree.bound = bound_of(self, subtree.children[0])
+    self.bound_T[index] = bound_of(self, subtree.children[0])
     bounds[1] = bound_of(self, subtree.children[1])
-    merge_bounds(&subtree.bound, &bounds[1])
+    merge_bounds(&self.bound_T[index], &bounds[1])
     return are_all_too_large
 
 
@@ -97,11 +98,11 @@ cdef bint search_lane(LaneOrder self, const Subtree *lane) except -1:
 # ---- bounds ----------------------------------------------------------------------------------------------------------------------
 
 cdef inline Key bound_of(LaneOrder self, Py_ssize_t index) noexcept:
-    cdef const Subtree *subtree = &self.subtrees[index]
+    cdef const Subtree *subtree = self.at(index)
     if subtree.first.job == NO_JOB:
         return AFTER_ALL
     if subtree.owner == SEVERAL:
-        return subtree.bound
+        return self.bound_T[index]
     cdef const Account *account = &self.shares.accounts[subtree.owner]
     return Key(subtree.first.priority, account.floor, account.held_share, subtree.first.job)
 
@@ -110,15 +111,15 @@ cdef void carry_bound_up(LaneOrder self, Py_ssize_t lane) noexcept:
     """Make the bounds of all subtrees above a lane hold for its visible members."""
     cdef Key bound = bound_of(self, lane)
     cdef Py_ssize_t index = lane
-    while (index := self.subtrees[index].parent):
-        merge_bounds(&self.subtrees[index].bound, &bound)
+    while (index := self.at(index).parent):
+        merge_bounds(&self.bound_T[index], &bound)
 
 
 cdef void forget_bounds(LaneOrder self, Py_ssize_t index) noexcept:
     """Make the bounds in a subtree hold for any shares."""
-    cdef Subtree *subtree = &self.subtrees[index]
+    cdef Subtree *subtree = self.at(index)
     if subtree.owner == SEVERAL:
-        subtree.bound = BEFORE_ALL
+        self.bound_T[index] = BEFORE_ALL
         forget_bounds(self, subtree.children[0])
         forget_bounds(self, subtree.children[1])
 
@@ -127,19 +128,19 @@ cdef void forget_bounds(LaneOrder self, Py_ssize_t index) noexcept:
 
 cdef inline bint is_lane(LaneOrder self, Py_ssize_t index) noexcept:
     """Return whether there are shares, and a subtree is a whole lane."""
-    cdef const Subtree *subtree = &self.subtrees[index]
+    cdef const Subtree *subtree = self.at(index)
     if self.shares is None or subtree.owner == SEVERAL:
         return False
-    return not subtree.parent or self.subtrees[subtree.parent].owner == SEVERAL
+    return not subtree.parent or self.at(subtree.parent).owner == SEVERAL
 
 
 cdef void link_lane(LaneOrder self, Py_ssize_t index) noexcept:
-    cdef Subtree *lane = &self.subtrees[index]
+    cdef Subtree *lane = self.at(index)
     lane.previous_lane = NO_SUBTREE
     lane.next_lane = self.first_lane_O[lane.owner]
     self.first_lane_O[lane.owner] = index
     if lane.next_lane:
-        self.subtrees[lane.next_lane].previous_lane = index
+        self.at(lane.next_lane).previous_lane = index
     else:
         self.waiting[self.waiting_count] = lane.owner
         self.position_O[lane.owner] = self.waiting_count
@@ -147,12 +148,12 @@ cdef void link_lane(LaneOrder self, Py_ssize_t index) noexcept:
 
 
 cdef void unlink_lane(LaneOrder self, Py_ssize_t index) noexcept:
-    cdef const Subtree *lane = &self.subtrees[index]
+    cdef const Subtree *lane = self.at(index)
     cdef Py_ssize_t last_owner
     if lane.next_lane:
-        self.subtrees[lane.next_lane].previous_lane = lane.previous_lane
+        self.at(lane.next_lane).previous_lane = lane.previous_lane
     if lane.previous_lane:
-        self.subtrees[lane.previous_lane].next_lane = lane.next_lane
+        self.at(lane.previous_lane).next_lane = lane.next_lane
     else:
         self.first_lane_O[lane.owner] = lane.next_lane
     if not self.first_lane_O[lane.owner]:  # fill its place with the last waiting owner
@@ -188,7 +189,7 @@ cdef bint update_held_shares(LaneOrder self, bint detects_reordering) noexcept:
             has_changed = passes_other_jobs(self, owner, min(old_share, new_share), max(old_share, new_share))
         while lane and new_share < old_share:
             carry_bound_up(self, lane)
-            lane = self.subtrees[lane].next_lane
+            lane = self.at(lane).next_lane
     return has_changed
 
 
@@ -222,10 +223,10 @@ cdef bint swaps_owners(LaneOrder self, Py_ssize_t owner, Py_ssize_t other, Passi
     while our_lane:
         their_lane = self.first_lane_O[other]
         while their_lane:
-            if swaps_jobs(self, &self.subtrees[our_lane], &self.subtrees[their_lane], passing):
+            if swaps_jobs(self, self.at(our_lane), self.at(their_lane), passing):
                 return True
-            their_lane = self.subtrees[their_lane].next_lane
-        our_lane = self.subtrees[our_lane].next_lane
+            their_lane = self.at(their_lane).next_lane
+        our_lane = self.at(our_lane).next_lane
     return False
 
 
@@ -245,7 +246,7 @@ cdef bint swaps_jobs(LaneOrder self, const Subtree *ours, const Subtree *theirs,
     if priority_difference >> (<int> WORD_BITS - wider.bit % <int> WORD_BITS):  # in the bits that each side has in common
         return False
     for side in range(2):
-        half = &self.subtrees[wider.children[side]]
+        half = self.at(wider.children[side])
         if swaps_jobs(self, half, theirs, passing) if wider == ours else swaps_jobs(self, ours, half, passing):
             return True
     return False

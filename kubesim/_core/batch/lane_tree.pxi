@@ -6,6 +6,7 @@
 
 cdef extern from *:
     int leading_zeros "__builtin_clzll"(unsigned long long) noexcept nogil
+    void prefetch "__builtin_prefetch"(const void *) noexcept nogil
 
 cdef enum:  # the words of a code; those that do not matter are 0
     PARTITION_WORD
@@ -19,9 +20,11 @@ cdef enum:  # the words of a code; those that do not matter are 0
 cdef enum:
     WORD_BITS = 64
     LEAF = 0x7FFF  # after every bit of a code
-    EXPONENT_BITS = 6
+    CACHE_LINE_BYTES = 64
+    ALIGNMENT_BYTES = 128  # processors load pairs of cache lines
+    EXPONENT_BITS = 7
     FRACTION_BITS = 4
-    CLASS_BITS = 6  # of each column
+    CLASS_BITS = 7  # of each column
     # With a class, the filter rules out the jobs of many owners at once. But each new share costs a step for each lane of its owner.
     # So the owners that came first, who tend to have the most jobs, have one lane for all sizes.
     CLASSLESS_OWNERS = 32  # shrinks to 1
@@ -63,10 +66,13 @@ cdef inline uint64_t z_order(const int64_t *amounts, int count, int bit_count) n
 
 @cython.overflowcheck(False)  # the leading one is shifted out
 cdef inline uint64_t logarithm_of(uint64_t amount) noexcept:
-    """Return the number of bits of a positive amount, followed by the bits after its leading one, as in a float."""
+    """Return 64 plus the number of bits of a positive amount, followed by the bits after its leading one, as in a float.
+
+    So the first split of a column is between the jobs that need none of it and the others, as a full resource divides them.
+    """
     cdef int zero_count = leading_zeros(amount)
     cdef uint64_t fraction = amount << zero_count << 1
-    return <uint64_t> (<int> WORD_BITS - zero_count) << <int> FRACTION_BITS | fraction >> (<int> WORD_BITS - <int> FRACTION_BITS)
+    return <uint64_t> (2 * <int> WORD_BITS - zero_count) << <int> FRACTION_BITS | fraction >> (<int> WORD_BITS - <int> FRACTION_BITS)
 
 
 cdef inline bint bit_of(const uint64_t *code, uint32_t bit) noexcept:
@@ -91,8 +97,8 @@ cdef int insert(LaneOrder self, Py_ssize_t job) except -1:
     cdef uint64_t code[WORD_COUNT]
     write_code(self, job, code)
     cdef Py_ssize_t leaf = new_subtree(self, code, LEAF)
-    self.subtrees[leaf].earliest = job
-    self.subtrees[leaf].latest = job
+    self.at(leaf).earliest = job
+    self.at(leaf).latest = job
     self.leaf_J[job] = leaf
     self.leaf_count += 1
     read_profile(self, job)
@@ -111,23 +117,23 @@ cdef int attach(LaneOrder self, Py_ssize_t leaf, const uint64_t *code) except -1
     """Add a hidden leaf to a tree that is not empty. A new subtree, its *fork*, joins it with the members that are most like it."""
     cdef uint64_t nearest_code[WORD_COUNT]
     cdef Py_ssize_t sibling = self.root
-    while self.subtrees[sibling].bit != LEAF:
-        sibling = self.subtrees[sibling].children[bit_of(code, self.subtrees[sibling].bit)]
-    write_code(self, self.subtrees[sibling].earliest, nearest_code)
+    while self.at(sibling).bit != LEAF:
+        sibling = self.at(sibling).children[bit_of(code, self.at(sibling).bit)]
+    write_code(self, self.at(sibling).earliest, nearest_code)
     cdef int bit = first_difference(code, nearest_code)
-    while sibling != self.root and self.subtrees[self.subtrees[sibling].parent].bit > bit:
-        sibling = self.subtrees[sibling].parent
+    while sibling != self.root and self.at(self.at(sibling).parent).bit > bit:
+        sibling = self.at(sibling).parent
 
     cdef Py_ssize_t index = new_subtree(self, code, bit)
-    cdef Subtree *fork = &self.subtrees[index]
+    cdef Subtree *fork = self.at(index)
     fork.children[bit_of(code, bit)] = leaf
     fork.children[not bit_of(code, bit)] = sibling
-    fork.first = self.subtrees[sibling].first
+    fork.first = self.at(sibling).first
     if self.shares is not None:
-        fork.bound = bound_of(self, sibling)
+        self.bound_T[index] = bound_of(self, sibling)
     replace(self, sibling, index)
-    self.subtrees[leaf].parent = index
-    self.subtrees[sibling].parent = index
+    self.at(leaf).parent = index
+    self.at(sibling).parent = index
     memcpy(minimum_of(self, index), minimum_of(self, sibling), self.job_filter.width * sizeof(int64_t))
     update_minima(self, index)
     update_ends(self, index)
@@ -136,8 +142,8 @@ cdef int attach(LaneOrder self, Py_ssize_t leaf, const uint64_t *code) except -1
 
 cdef void remove(LaneOrder self, Py_ssize_t job) noexcept:
     cdef Py_ssize_t leaf = self.leaf_J[job]
-    cdef Py_ssize_t index = self.subtrees[leaf].parent
-    cdef const Subtree *fork = &self.subtrees[index]
+    cdef Py_ssize_t index = self.at(leaf).parent
+    cdef const Subtree *fork = self.at(index)
     self.leaf_J[job] = NO_SUBTREE
     self.leaf_count -= 1
     if is_lane(self, leaf):
@@ -155,25 +161,27 @@ cdef void remove(LaneOrder self, Py_ssize_t job) noexcept:
 
 cdef inline void replace(LaneOrder self, Py_ssize_t old, Py_ssize_t new) noexcept:
     """Give a subtree the place of another, in the tree and among the lanes."""
-    cdef Py_ssize_t index = self.subtrees[old].parent
-    cdef Subtree *parent = &self.subtrees[index]
-    if is_lane(self, old) and agrees_up_to(&self.subtrees[new], OWNER_WORD):
+    cdef Py_ssize_t index = self.at(old).parent
+    cdef Subtree *parent = self.at(index)
+    if is_lane(self, old) and agrees_up_to(self.at(new), OWNER_WORD):
         link_lane(self, new)
         unlink_lane(self, old)
-    self.subtrees[new].parent = index
+    self.at(new).parent = index
     if index:
         parent.children[parent.children[1] == old] = new
     else:
         self.root = new
 
 
-cdef inline Py_ssize_t new_subtree(LaneOrder self, const uint64_t *code, int bit) except -1:
-    """Return a subtree without visible members, for codes that agree with this one before a bit. All subtrees may move in memory."""
-    if not self.first_unused:
-        grow(self)
+cdef inline Py_ssize_t new_subtree(LaneOrder self, const uint64_t *code, int bit) noexcept:
+    """Return a subtree without visible members, for codes that agree with this one before a bit."""
     cdef Py_ssize_t index = self.first_unused
-    cdef Subtree *subtree = &self.subtrees[index]
-    self.first_unused = subtree.parent
+    if index:
+        self.first_unused = self.at(index).parent
+    else:
+        self.last_index += 1
+        index = self.last_index
+    cdef Subtree *subtree = self.at(index)
     subtree.first = NO_MEMBER
     subtree.too_large_at = 0
     subtree.bit = bit
@@ -190,17 +198,23 @@ cdef inline Py_ssize_t new_subtree(LaneOrder self, const uint64_t *code, int bit
 
 
 cdef inline void release(LaneOrder self, Py_ssize_t index) noexcept:
-    self.subtrees[index].parent = self.first_unused
+    self.at(index).parent = self.first_unused
     self.first_unused = index
 
 
-cdef int grow(LaneOrder self) except -1:
-    cdef Py_ssize_t index, capacity = 2 * self.capacity + 2
-    self.subtrees = <Subtree *> reallocate(self.subtrees, capacity * sizeof(Subtree))
-    self.minimum_TX = <int64_t *> reallocate(self.minimum_TX, capacity * self.job_filter.width * sizeof(int64_t))
-    for index in reversed(range(max(self.capacity, <int> NO_SUBTREE + 1), capacity)):
-        release(self, index)
-    self.capacity = capacity
+cdef int allocate_subtrees(LaneOrder self, Py_ssize_t job_count) except -1:
+    """Make room for a tree of all jobs. The operating system provides only the pages that the longest queue touches.
+
+    A search of a long queue mostly waits for memory. So a subtree and its minimum profile are one *record* of whole cache lines.
+    """
+    cdef Py_ssize_t count = 2 * job_count + 1
+    cdef Py_ssize_t line_count = (sizeof(Subtree) + self.job_filter.width * sizeof(int64_t) - 1) // <int> CACHE_LINE_BYTES + 1
+    self.record_bytes = line_count * <int> CACHE_LINE_BYTES
+    self.memory = np.empty(count * self.record_bytes + <int> ALIGNMENT_BYTES, np.uint8)  # numpy asks for huge pages
+    self.records = <char *> memory_of(self.memory, len(self.memory))
+    self.records += -<Py_ssize_t> self.records & (<int> ALIGNMENT_BYTES - 1)
+    if self.shares is not None:
+        self.bound_T = <Key *> reallocate(NULL, count * sizeof(Key))
     return 0
 
 
@@ -211,14 +225,14 @@ cdef void show(LaneOrder self, Py_ssize_t job) noexcept:
     cdef Py_ssize_t lane = NO_SUBTREE, index = self.leaf_J[job]
     cdef Subtree *subtree
     while index:
-        subtree = &self.subtrees[index]
+        subtree = self.at(index)
         subtree.too_large_at = 0
         if precedes(&rank, &subtree.first):
             subtree.first = rank
         if agrees_up_to(subtree, OWNER_WORD):
             lane = index
         index = subtree.parent
-    if self.shares is not None and self.subtrees[lane].first.job == job:
+    if self.shares is not None and self.at(lane).first.job == job:
         carry_bound_up(self, lane)
 
 
@@ -230,8 +244,8 @@ cdef int hide(LaneOrder self, Py_ssize_t job) except -1:
     self.is_hidden_J[job] = True
     cdef Py_ssize_t leaf = self.leaf_J[job]
     if leaf:
-        self.subtrees[leaf].first = NO_MEMBER
-        update_firsts(self, self.subtrees[leaf].parent)
+        self.at(leaf).first = NO_MEMBER
+        update_firsts(self, self.at(leaf).parent)
     return 0
 
 
@@ -239,10 +253,10 @@ cdef inline void update_firsts(LaneOrder self, Py_ssize_t index) noexcept:
     cdef Subtree *subtree
     cdef const Ranked *first
     while index:
-        subtree = &self.subtrees[index]
-        first = &self.subtrees[subtree.children[0]].first
-        if precedes(&self.subtrees[subtree.children[1]].first, first):
-            first = &self.subtrees[subtree.children[1]].first
+        subtree = self.at(index)
+        first = &self.at(subtree.children[0]).first
+        if precedes(&self.at(subtree.children[1]).first, first):
+            first = &self.at(subtree.children[1]).first
         if first.job == subtree.first.job:
             return
         subtree.first = first[0]
@@ -250,14 +264,14 @@ cdef inline void update_firsts(LaneOrder self, Py_ssize_t index) noexcept:
 
 
 cdef inline int64_t *minimum_of(LaneOrder self, Py_ssize_t index) noexcept:
-    return self.minimum_TX + index * self.job_filter.width
+    return <int64_t *> (self.at(index) + 1)
 
 
 cdef inline void read_profile(LaneOrder self, Py_ssize_t job) noexcept:
     cdef Py_ssize_t leaf = self.leaf_J[job]
     if self.job_filter.width:
         memcpy(minimum_of(self, leaf), self.job_filter.profile_of(job), self.job_filter.width * sizeof(int64_t))
-        update_minima(self, self.subtrees[leaf].parent)
+        update_minima(self, self.at(leaf).parent)
 
 
 cdef void update_minima(LaneOrder self, Py_ssize_t index) noexcept:
@@ -268,24 +282,24 @@ cdef void update_minima(LaneOrder self, Py_ssize_t index) noexcept:
     cdef int64_t minimum, changed_bits = 1
     while index and changed_bits:
         minimum_X = minimum_of(self, index)
-        left_X = minimum_of(self, self.subtrees[index].children[0])
-        right_X = minimum_of(self, self.subtrees[index].children[1])
+        left_X = minimum_of(self, self.at(index).children[0])
+        right_X = minimum_of(self, self.at(index).children[1])
         changed_bits = 0
         for column in range(width):
             minimum = min(left_X[column], right_X[column])
             changed_bits |= minimum ^ minimum_X[column]
             minimum_X[column] = minimum
-        index = self.subtrees[index].parent
+        index = self.at(index).parent
 
 
 cdef inline void update_ends(LaneOrder self, Py_ssize_t index) noexcept:
     """Keep ``earliest`` and ``latest``, which only the shares need."""
     cdef Subtree *subtree
     cdef int32_t earliest, latest
-    while self.shares is not None and index and agrees_up_to(&self.subtrees[index], OWNER_WORD):
-        subtree = &self.subtrees[index]
-        earliest = min(self.subtrees[subtree.children[0]].earliest, self.subtrees[subtree.children[1]].earliest)
-        latest = max(self.subtrees[subtree.children[0]].latest, self.subtrees[subtree.children[1]].latest)
+    while self.shares is not None and index and agrees_up_to(self.at(index), OWNER_WORD):
+        subtree = self.at(index)
+        earliest = min(self.at(subtree.children[0]).earliest, self.at(subtree.children[1]).earliest)
+        latest = max(self.at(subtree.children[0]).latest, self.at(subtree.children[1]).latest)
         if earliest == subtree.earliest and latest == subtree.latest:
             return
         subtree.earliest = earliest
