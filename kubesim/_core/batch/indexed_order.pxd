@@ -3,13 +3,8 @@
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
-from kubesim._core.batch.job_filter cimport SEVERAL
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.partitions cimport Partitions
-
-cdef enum:
-    ROOT = 0
-    NO_RANK = 0x7FFFFFFF  # greater than every real rank
 
 
 cdef struct Subtree:
@@ -46,19 +41,4 @@ cdef class IndexedOrder(Order):
     cdef int32_t best_rank      # the lowest rank of a passing job that the current search has found
     cdef int group_shift
 
-    cdef bint search(self, Py_ssize_t index) except -1
     cdef Py_ssize_t list_passing(self, int32_t *jobs, Py_ssize_t count_max) except -2
-    cdef void hide_until_rewind(self, Py_ssize_t job) noexcept
-
-
-cdef inline int judge_subtree(IndexedOrder order, Py_ssize_t index) except -1:
-    """Return what the filter says of a subtree's minimum profile."""
-    cdef const Subtree *subtree = &order.subtrees[index]
-    return order.job_filter.judge(order.minimum_TX + index * order.job_filter.width, subtree.owner, subtree.partition)
-
-
-cdef inline bint is_still_too_large(IndexedOrder order, const Subtree *subtree) noexcept:
-    """Return whether a search has found all visible members of a subtree too large, and their nodes have gained nothing since."""
-    if not order.job_filter.checks_resources or subtree.partition == SEVERAL:
-        return False
-    return subtree.too_large_at >= order.partitions.items[subtree.partition].gained_at

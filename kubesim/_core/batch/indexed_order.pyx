@@ -26,6 +26,8 @@ from kubesim._core.replay.buffers cimport memory_of
 import numpy as np
 
 cdef enum:
+    ROOT = 0
+    NO_RANK = 0x7FFFFFFF  # after every real rank
     LEAF_JOBS_MAX = 8  # shrinks to 1
 
 
@@ -118,7 +120,9 @@ cdef class IndexedOrder(Order):
     cdef Py_ssize_t take(self) except -2:
         cdef Py_ssize_t job = self.peek()
         if job >= 0:
-            mark_taken(self, job)
+            self.is_taken_J[job] = True
+            self.taken[self.taken_count] = job
+            self.taken_count += 1
             self.unhidden = job
         return job
 
@@ -133,24 +137,11 @@ cdef class IndexedOrder(Order):
             values[position] = self.job_by_rank[values[position]]
         return members
 
-    cdef bint search(self, Py_ssize_t index) except -1:
-        """Look in a subtree for a job that passes the filter and precedes ``best_rank``, and lower ``best_rank`` to the first such job's.
-
-        Return True if all the subtree's visible members proved too large, and False if some are not, or were not tested.
-        """
-        return search_subtree(self, index)
-
     cdef Py_ssize_t list_passing(self, int32_t *jobs, Py_ssize_t count_max) except -2:
         """Write the visible members that pass the filter to ``jobs``, in any order. Return their number, or -1 if there are too many."""
         cdef Listing listing = Listing(jobs, 0, count_max)
         list_subtree(self, ROOT, &listing)
         return listing.count if listing.count <= count_max else -1
-
-    cdef void hide_until_rewind(self, Py_ssize_t job) noexcept:
-        """Treat a job as taken, for a caller that searches by itself."""
-        if not self.is_taken_J[job]:
-            mark_taken(self, job)
-            hide(self, job)
 
 
 # ---- building ----------------------------------------------------------------------------------------------------------------
@@ -201,7 +192,10 @@ cdef void fill_leaf(IndexedOrder self, Py_ssize_t index) noexcept:
 # ---- searching ---------------------------------------------------------------------------------------------------------------
 
 cdef inline bint search_subtree(IndexedOrder self, Py_ssize_t index) except -1:
-    """See ``IndexedOrder.search``."""
+    """Lower ``best_rank`` to that of the first job in a subtree that passes the filter.
+
+    Return True if all the subtree's visible members proved too large, and False if some are not, or were not tested.
+    """
     cdef Subtree *subtree = &self.subtrees[index]
     if subtree.rank == NO_RANK or is_still_too_large(self, subtree):
         return True
@@ -224,6 +218,19 @@ cdef bint search_within(IndexedOrder self, Py_ssize_t index) except -1:
     cdef bint is_first_too_large = search_subtree(self, index + 1 if is_left_first else subtree.right)
     cdef bint is_second_too_large = search_subtree(self, subtree.right if is_left_first else index + 1)
     return is_first_too_large and is_second_too_large
+
+
+cdef inline int judge_subtree(IndexedOrder self, Py_ssize_t index) except -1:
+    """Return what the filter says of a subtree's minimum profile."""
+    cdef const Subtree *subtree = &self.subtrees[index]
+    return self.job_filter.judge(minimum_of(self, index), subtree.owner, subtree.partition)
+
+
+cdef inline bint is_still_too_large(IndexedOrder self, const Subtree *subtree) noexcept:
+    """Return whether a search has found all visible members of a subtree too large, and their nodes have gained nothing since."""
+    if not self.job_filter.checks_resources or subtree.partition == SEVERAL:
+        return False
+    return subtree.too_large_at >= self.partitions.items[subtree.partition].gained_at
 
 
 cdef inline bint search_leaf(IndexedOrder self, const Subtree *leaf) except -1:
@@ -294,12 +301,6 @@ cdef int64_t *write_ranks(IndexedOrder self, Py_ssize_t index, int64_t *ranks) n
 
 cdef inline int64_t *minimum_of(IndexedOrder self, Py_ssize_t index) noexcept:
     return self.minimum_TX + index * self.job_filter.width
-
-
-cdef inline void mark_taken(IndexedOrder self, Py_ssize_t job) noexcept:
-    self.is_taken_J[job] = True
-    self.taken[self.taken_count] = job
-    self.taken_count += 1
 
 
 cdef inline void show(IndexedOrder self, Py_ssize_t job) noexcept:

@@ -1,8 +1,8 @@
-"""``LaneOrder``: the order of a batch queue that cannot know its jobs in advance, because they are submitted during the run.
+"""``LaneOrder``: the order of a batch queue that goes by fair shares, or whose jobs are submitted during the run.
 
 The order is by priority, by the fair shares of the owners if there are any, by a fixed time such as the duration, and by arrival.
-It yields what an ``IndexedOrder`` or a ``ShareOrder`` would for the whole trace, and searches as they do; their files explain how.
-But its tree has only the *members*, the jobs that wait now, and grows and shrinks with them (lane_tree.pxi).
+It searches a tree of similar jobs as an ``IndexedOrder`` does, whose file explains how. But its tree has only the *members*, the jobs that
+wait now, and grows and shrinks with them (lane_tree.pxi). So it need not know the jobs in advance.
 
 A *lane* is a subtree with similar jobs of one owner. A new share changes nothing within a lane. The subtrees above the lanes have bounds
 for the shares of their owners (lane_shares.pxi).
@@ -201,9 +201,13 @@ cdef class LaneOrder(Order):
             write_keys(self, self.root, key_Q)
         qsort(key_Q, self.leaf_count, sizeof(Key), compare_keys)
         for position in range(self.leaf_count):
-            job_Q[position] = key_Q[position].position
+            job_Q[position] = key_Q[position].job
         PyMem_Free(key_Q)
         return np.asarray(job_Q)
+
+    def would_swap(self, Py_ssize_t owner, Py_ssize_t other, bint was_tied, bint will_tie):
+        """For tests: return whether a member of ``other`` overtakes one of ``owner`` if the latter's share rises past the former's."""
+        return swaps_owners(self, owner, other, Passing(was_tied, will_tie))
 
 
 cdef inline Ranked rank_of(LaneOrder self, Py_ssize_t job) noexcept:

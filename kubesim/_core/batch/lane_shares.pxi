@@ -1,6 +1,18 @@
 # The part of a ``LaneOrder`` that follows the fair shares. lane_order.pyx includes this file, and share_keys.pxd explains the bounds.
 #
-# The keys stand still between two rankings, and a job that joins is not yielded before the next. A key's ``position`` is its job.
+# A search skips the subtrees whose bound is behind the best job so far, or that the filter rules out. So it visits a few of many owners.
+# For example, six jobs of one priority wait, so that a key is (share, job). The lanes of A and B are under one subtree, beside that of C:
+#
+#     owner  jobs   share  first key
+#     A      0, 3   0.75   (0.75, 0)
+#     B      1, 4   0.25   (0.25, 1)    which is also the bound of A and B
+#     C      2, 5   0.5    (0.5, 2)
+#
+# A search finds job 1, and skips the lanes of A and C. That job starts, and B's share grows to 1, which changes no bound. So the next
+# search enters the subtree of A and B again, finds job 0, and tightens the bound to (0.75, 0). C precedes that, so it returns job 2.
+#
+# The order yields what a ``RankedOrder`` would with the same keys: they stand still between two rankings, and a job that joins is not
+# yielded before the next.
 
 cdef Key BEFORE_ALL = Key(INT32_MAX, 0, 0, 0)
 cdef Key AFTER_ALL = Key(<int64_t> INT32_MIN - 1, 0, 0, NO_JOB)
@@ -20,11 +32,11 @@ cdef Py_ssize_t peek_by_shares(LaneOrder self) except -2:
     while self.root:
         self.best_key = AFTER_ALL
         search_by_shares(self, self.root, bound_of(self, self.root))
-        if self.best_key.position == NO_JOB:
+        if self.best_key.job == NO_JOB:
             break
         if not is_passed_over(self, &self.best_key):
-            return self.best_key.position
-        hide(self, self.best_key.position)
+            return self.best_key.job
+        hide(self, self.best_key.job)
     return -1
 
 
@@ -33,11 +45,14 @@ cdef inline Py_ssize_t owner_of(LaneOrder self, Py_ssize_t job) noexcept:
 
 
 cdef inline bint is_passed_over(LaneOrder self, const Key *found) noexcept:
-    """Return whether a job is not behind the last one taken, whose owner may have a new share by now. A scan does not go back."""
+    """Return whether a job is not behind the last one taken, whose owner may have a new share by now.
+
+    A change of speeds can let a job pass that the filter has ruled out before. A scan does not go back for it.
+    """
     if self.last_job < 0:
         return False
     cdef Key key = found[0]
-    if owner_of(self, key.position) == owner_of(self, self.last_job):
+    if owner_of(self, key.job) == owner_of(self, self.last_job):
         key.used_share = self.last_key.used_share
         key.held_share = self.last_key.held_share
     return not key_precedes(&self.last_key, &key)
@@ -80,7 +95,7 @@ cdef bint search_lane(LaneOrder self, const Subtree *lane) except -1:
     cdef bint are_all_too_large
     cdef Key key
     # The exact key is costly. Until a job is found, it cannot spare a search of the lane.
-    if not is_filtered or self.best_key.position != NO_JOB:
+    if not is_filtered or self.best_key.job != NO_JOB:
         key = key_of(self, lane.owner, lane.first)
         if not key_precedes(&key, &self.best_key):
             return False

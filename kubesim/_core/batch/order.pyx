@@ -3,13 +3,12 @@
 An ``Order`` yields those of its *members* (the jobs that are currently in it) that pass a ``JobFilter``. The filter judges a job by its
 *profile*, a vector of its run time, its requests and its demand for its owner's quota. If a profile passes, so does every smaller one.
 
-``RankedOrder`` is a sorted list, whose order may change with each *decision* (one scheduling round of the queue). There are four other
+``RankedOrder`` is a sorted list, whose order may change with each *decision* (one scheduling round of the queue). There are three other
 kinds of order:
 
 - ``IndexedOrder`` is known in advance, and has a tree that skips whole groups of jobs.
+- ``LaneOrder`` has a tree of only the waiting jobs. It serves the fair shares, and the jobs that are submitted during the run.
 - ``LazyOrder`` finds the first few jobs of a user's rank function without sorting.
-- ``ShareOrder`` goes by the fair shares of the jobs' owners.
-- ``LaneOrder`` stands in for the first and the third if jobs are submitted during the run.
 
 Array suffixes give the dimensions: J jobs, Q members.
 """

@@ -13,7 +13,7 @@ cdef struct Key:  # the higher priority goes first, and then the lower value of 
     int64_t priority
     double used_share  # in a bound, it is inflated (see shares.pyx)
     float held_share
-    int32_t position   # among jobs of one priority, it goes by arrival
+    int32_t job        # the index, which goes by arrival
 
 
 cdef inline bint key_precedes(const Key *first, const Key *second) noexcept nogil:
@@ -21,7 +21,7 @@ cdef inline bint key_precedes(const Key *first, const Key *second) noexcept nogi
         return first.priority > second.priority
     if first.used_share != second.used_share:
         return first.used_share < second.used_share
-    return first.held_share < second.held_share or (first.held_share == second.held_share and first.position < second.position)
+    return first.held_share < second.held_share or (first.held_share == second.held_share and first.job < second.job)
 
 
 cdef inline int compare_keys(const void *first, const void *second) noexcept nogil:
@@ -46,9 +46,9 @@ cdef inline void merge_bounds(Key *bound, const Key *other) noexcept:
         bound[0] = other[0]
     elif not can_never_tie(bound.used_share, other.used_share):
         bound.used_share = min(bound.used_share, other.used_share)
-        if other.held_share < bound.held_share or (other.held_share == bound.held_share and other.position < bound.position):
+        if other.held_share < bound.held_share or (other.held_share == bound.held_share and other.job < bound.job):
             bound.held_share = other.held_share
-            bound.position = other.position
+            bound.job = other.job
 
 
 cdef inline bint can_never_tie(double low, double high) noexcept:

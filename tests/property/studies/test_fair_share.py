@@ -9,6 +9,7 @@ as long as both runs agree, the table is its own run's too.
 
 from math import inf, log
 from random import Random
+from string import ascii_letters
 from unittest.mock import patch
 
 import numpy as np
@@ -16,7 +17,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
-from kubesim._core.batch.owner_queues import TIED_AFTER, TIED_BEFORE, TIED_NEVER, OwnerQueues
+from kubesim._core.batch.lane_order import LaneOrder
 from kubesim.studies.replay.batch import ordering
 from tests.property.seeded import Counterexample, for_seeds
 from tests.property.studies import replay_cases
@@ -94,7 +95,8 @@ def as_function(queue, usage):
 
 
 def give_owners(rng, jobs):
-    owners = "abcdefghijklmnopq"[: rng.choice([2, 3, 3, 6, 17])]
+    """Beyond 32 owners, the queue keeps each one's jobs apart by size."""
+    owners = ascii_letters[: rng.choice([2, 3, 3, 6, 17, 52])]
     return [job | {"owner": rng.choice(owners)} for job in jobs], owners
 
 
@@ -124,9 +126,7 @@ def draw_long_case(rng):
 
 
 def check_against_function(case, play=kubesim.replay):
-    # Beyond this many owners, the queue keeps each one's jobs apart by size.
-    with patch.object(ordering, "LARGE_OWNERS_MAX", Random(str(case)).choice([0, 2, 32])):
-        found = unless_refused(play, case.jobs, case.nodes, **case.options)
+    found = unless_refused(play, case.jobs, case.nodes, **case.options)
     if found is None:
         return
     expected = play(case.jobs, case.nodes, **case.options | {"queue": as_function(case.options["queue"], Usage(found))})
@@ -170,24 +170,34 @@ def test_a_built_in_rank_offers_the_jobs_in_the_order_of_the_same_function(seed)
     assert offers[0] == offers[-1]
 
 
+def order_at_first_decision(jobs):
+    """Return the ``LaneOrder`` of the queue "drf", before any job has started."""
+    orders = []
+
+    def build_order(*arguments):
+        orders.append(LaneOrder(*arguments))
+        return orders[-1]
+
+    with patch.object(ordering, "LaneOrder", build_order):
+        kubesim.SteppedReplay(jobs, 1, decisions="job", queue="drf").reset()
+    return orders[-1]
+
+
 @for_seeds(30)
 def test_a_rising_share_changes_the_order_exactly_if_a_sort_says_so(seed):
     """A wrong answer only moves a reservation to other nodes, which the properties above see too rarely."""
     numbers = np.random.default_rng(seed)
-    owners, priorities = numbers.integers(0, [[3], [2]], (2, 12))
-    ranks = np.argsort(np.argsort(-priorities, kind="stable"))
-    queues = OwnerQueues(owners, ranks, priorities, 3)
-    waiting = np.flatnonzero(numbers.random(12) < 0.5).tolist()
-    for job in range(12):
-        queues.add(job)
-        if job not in waiting:
-            queues.remove(job)
+    owners, priorities, cores = numbers.integers([[0], [-1], [1]], [[2], [2], [9]], (3, numbers.integers(2, 8)))
+    owners[:2] = (0, 1)
+    jobs = {"arrival": 0 * owners, "duration": 1 + 0 * owners, "cpu": cores, "owner": owners, "priority": priorities}
+    order = order_at_first_decision(jobs)
 
-    def order(shares):
-        return sorted((job for job in waiting if owners[job] < 2), key=lambda job: (-priorities[job], shares[owners[job]], job))
+    def sorted_jobs(shares):
+        return sorted(range(len(owners)), key=lambda job: (-priorities[job], shares[owners[job]], job))
 
-    for tie, their_share in ((TIED_BEFORE, 0), (TIED_NEVER, 1), (TIED_AFTER, 2)):
-        assert queues.swaps_jobs(0, 1, tie) == (order([0, their_share]) != order([2, their_share]))
+    for their_share in (0, 1, 2):
+        has_changed = sorted_jobs([0, their_share]) != sorted_jobs([2, their_share])
+        assert order.would_swap(0, 1, was_tied=their_share == 0, will_tie=their_share == 2) == has_changed
 
 
 # ---- against a plain loop ------------------------------------------------------------------------------------------------------------

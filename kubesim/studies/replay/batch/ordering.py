@@ -16,7 +16,6 @@ from kubesim._core.batch.lane_order import LaneOrder
 from kubesim._core.batch.lazy_order import LazyOrder
 from kubesim._core.batch.order import Order, RankedOrder
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.share_order import ShareOrder
 from kubesim._core.batch.shares import FairShares
 from kubesim._core.batch.summaries import RUN_TIME_NS
 from kubesim.scheduler.state import Ints
@@ -29,8 +28,6 @@ from kubesim.workload.traces.trace import Trace
 
 CODE_BITS = 63  # of a non-negative int64
 QUANTILE_BITS_MAX = 9
-SIZE_CLASS_BITS = 6
-LARGE_OWNERS_MAX = 32  # see ``_lanes``
 
 
 class QuotaLimits(NamedTuple):
@@ -60,7 +57,8 @@ def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, n
         group_J = _partitions(trace, queue, nodes)
         if limits.quota is not None:
             group_J = (group_J << len(trace.owners).bit_length()) | trace.owner_J
-        return _index(job_filter, rank_J, group_J, *_z_order(size_JX, bits_max=CODE_BITS - _bit_length(group_J)))
+        key_J, key_bits = _z_order(size_JX, bits_max=CODE_BITS - int(group_J.max()).bit_length())
+        return IndexedOrder(job_filter, rank_J, (group_J << key_bits) | key_J, group_shift=key_bits)
 
     lists_all_for_autoscaler = player.autoscaler is not None and not is_strict(queue)
     visits_all_jobs = queue.suspend or lists_all_for_autoscaler
@@ -72,22 +70,10 @@ def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, n
     return LazyOrder(sorted_order, partial(build_index, np.arange(trace.job_count)) if _skips_by_size(queue) else None)
 
 
-def share_order(columns: JobColumns, queue: BatchQueue, shares: FairShares, nodes: QueueNodes, limits: QuotaLimits) -> Order:
-    """Return the order of jobs that wait by the fair shares of their owners."""
-    job_filter, size_JX = _job_filter(columns.trace, queue, nodes, limits)
-    trace = columns.trace
-    partition_J = _partitions(trace, queue, nodes)
-    lane_bits = _bit_length(partition_J) + SIZE_CLASS_BITS + 1 + len(trace.owners).bit_length()
-    key_J, key_bits = _z_order(size_JX, bits_max=CODE_BITS - lane_bits)
-    lane_J = _lanes(trace, partition_J, size_class_J=key_J >> max(key_bits - SIZE_CLASS_BITS, 0))
-    tree = _index(job_filter, fifo_positions(columns), lane_J, key_J, key_bits)
-    return ShareOrder(tree, lane_J, columns.priority_J, shares)
-
-
 def open_order(
     trace: Trace, queue: BatchQueue, jobs: Jobs, keys: SortKeys, nodes: QueueNodes, shares: FairShares | None, limits: QuotaLimits
 ) -> Order:
-    """Return the order of jobs that are submitted during the run, so that their ranks are not known in advance."""
+    """Return the order of jobs whose positions are not known in advance: they go by fair shares, or are submitted during the run."""
     job_filter, _ = _job_filter(trace, queue, nodes, limits)
     if callable(queue.rank):  # a ``RankLog`` reads the whole order of each call
         return RankedOrder(job_filter, jobs, keys.source())
@@ -95,20 +81,6 @@ def open_order(
     if queue.suspend or queue.rank in MEASURES:
         return RankedOrder(job_filter, jobs, measure)
     return LaneOrder(job_filter, jobs, measure, shares)
-
-
-def _lanes(trace: Trace, partition_J: Ints, size_class_J: Ints) -> Ints:
-    """Return each job's *lane* in a ``ShareOrder``: a number that sorts by partition, by the class of its size, and by owner.
-
-    With the class first, the filter rules out the jobs of many owners at once. But each new share costs a step for each lane of its owner.
-    So the owners with the most jobs, whose shares change most often, have one lane for all sizes.
-    """
-    owners_by_job_count = np.argsort(-np.bincount(trace.owner_J), kind="stable")
-    position_J = owners_by_job_count.argsort()[trace.owner_J]  # 0 for the owner with the most jobs
-    small_owner_bit = 1 << SIZE_CLASS_BITS  # keeps the class 0 for the large owners
-    class_J = np.where(position_J < LARGE_OWNERS_MAX, 0, size_class_J | small_owner_bit)
-    group_J = (partition_J << (SIZE_CLASS_BITS + 1)) | class_J
-    return np.asarray((group_J << len(trace.owners).bit_length()) | position_J)
 
 
 def _skips_by_size(queue: BatchQueue) -> bool:
@@ -127,15 +99,6 @@ def _job_filter(trace: Trace, queue: BatchQueue, nodes: QueueNodes, limits: Quot
 def _partitions(trace: Trace, queue: BatchQueue, nodes: QueueNodes) -> Ints:
     """Return each job's partition, or 0 if the queue does not skip jobs by their size."""
     return nodes.capacity.partition_M[nodes.capacity.mask_J] if _skips_by_size(queue) else np.zeros(trace.job_count, np.int64)
-
-
-def _index(job_filter: JobFilter, rank_J: Ints, group_J: Ints, key_J: Ints, key_bits: int) -> IndexedOrder:
-    """Return an index of the jobs by group and then by ``_z_order``, which can skip whole ranges of jobs that cannot start."""
-    return IndexedOrder(job_filter, rank_J, (group_J << key_bits) | key_J, group_shift=key_bits)
-
-
-def _bit_length(values: Ints) -> int:
-    return int(values.max()).bit_length()
 
 
 def _no_sizes(trace: Trace) -> Ints:

@@ -27,7 +27,7 @@ from kubesim.studies.replay.batch.jobs import JobColumns, priority_of
 from kubesim.studies.replay.batch.keys import SortKeys
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import CONSERVATIVE, BatchQueue
-from kubesim.studies.replay.batch.ordering import QuotaLimits, open_order, queue_order, share_order
+from kubesim.studies.replay.batch.ordering import QuotaLimits, open_order, queue_order
 from kubesim.studies.replay.player import Player
 
 
@@ -85,10 +85,8 @@ class QueueParts(NamedTuple):
 
     def _order(self, heads: OwnerHeads | None = None) -> Order:
         limits = QuotaLimits(self.quota, heads)
-        if self.player.trace.takes_jobs:
+        if self.player.trace.takes_jobs or self.shares is not None:
             return open_order(self.player.trace, self.queue, self.jobs, self.keys, self.nodes, self.shares, limits)
-        if self.shares is not None:
-            return share_order(self.columns, self.queue, self.shares, self.nodes, limits)
         return queue_order(self.player, self.queue, self.jobs, self.keys, self.nodes, limits)
 
 
