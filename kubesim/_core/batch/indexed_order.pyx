@@ -208,7 +208,7 @@ cdef inline bint search_subtree(IndexedOrder self, Py_ssize_t index) except -1:
 cdef bint search_within(IndexedOrder self, Py_ssize_t index) except -1:
     """Do the work of ``search_subtree`` for a subtree that it cannot skip."""
     cdef const Subtree *subtree = &self.subtrees[index]
-    cdef int verdict = judge_subtree(self, index)
+    cdef int verdict = check_subtree(self, index)
     if verdict != PASSES:
         return verdict == TOO_LARGE
     if not subtree.right:
@@ -220,10 +220,10 @@ cdef bint search_within(IndexedOrder self, Py_ssize_t index) except -1:
     return is_first_too_large and is_second_too_large
 
 
-cdef inline int judge_subtree(IndexedOrder self, Py_ssize_t index) except -1:
+cdef inline int check_subtree(IndexedOrder self, Py_ssize_t index) except -1:
     """Return what the filter says of a subtree's minimum profile."""
     cdef const Subtree *subtree = &self.subtrees[index]
-    return self.job_filter.judge(minimum_of(self, index), subtree.owner, subtree.partition)
+    return self.job_filter.check_profile(minimum_of(self, index), subtree.owner, subtree.partition)
 
 
 cdef inline bint is_still_too_large(IndexedOrder self, const Subtree *subtree) noexcept:
@@ -239,7 +239,7 @@ cdef inline bint search_leaf(IndexedOrder self, const Subtree *leaf) except -1:
     cdef int verdict
     for slot in self.slots[leaf.start : leaf.end]:
         if slot.rank < self.best_rank:
-            verdict = self.job_filter.judge_job(slot.job)
+            verdict = self.job_filter.check_job(slot.job)
             are_all_too_large &= verdict == TOO_LARGE
             if verdict == PASSES:
                 self.best_rank = slot.rank
@@ -255,7 +255,7 @@ cdef bint list_subtree(IndexedOrder self, Py_ssize_t index, Listing *listing) ex
         return True
     if listing.count > listing.count_max:
         return False
-    cdef int verdict = judge_subtree(self, index)
+    cdef int verdict = check_subtree(self, index)
     cdef bint are_all_too_large = verdict == TOO_LARGE
     if verdict == PASSES and subtree.right:
         are_all_too_large = list_subtree(self, index + 1, listing)
@@ -274,7 +274,7 @@ cdef inline bint list_leaf(IndexedOrder self, const Subtree *leaf, Listing *list
     for slot in self.slots[leaf.start : leaf.end]:
         if slot.rank == NO_RANK:
             continue
-        verdict = self.job_filter.judge_job(slot.job)
+        verdict = self.job_filter.check_job(slot.job)
         are_all_too_large &= verdict == TOO_LARGE
         if verdict == PASSES and listing.count < listing.count_max:
             listing.jobs[listing.count] = slot.job

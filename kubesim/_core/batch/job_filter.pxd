@@ -54,8 +54,8 @@ cdef class JobFilter:
     cdef void check_free(self) noexcept
     cdef void shorten(self, Py_ssize_t job, int64_t run_time_ns) noexcept
     cdef const int64_t *profile_of(self, Py_ssize_t job) noexcept
-    cdef int judge(self, const int64_t *profile, Py_ssize_t owner, Py_ssize_t partition) except -1
-    cdef int judge_job(self, Py_ssize_t job) except -1
+    cdef int check_profile(self, const int64_t *profile, Py_ssize_t owner, Py_ssize_t partition) except -1
+    cdef int check_job(self, Py_ssize_t job) except -1
 
 
 cdef inline bint passes_all(JobFilter job_filter) noexcept:

@@ -118,7 +118,7 @@ cdef class JobFilter:
             self.profile[self.width - 1] = not self.guard.is_head(job)
         return self.profile
 
-    cdef int judge(self, const int64_t *profile, Py_ssize_t owner, Py_ssize_t partition) except -1:
+    cdef int check_profile(self, const int64_t *profile, Py_ssize_t owner, Py_ssize_t partition) except -1:
         """Return PASSES if a job with this profile may be able to start, and otherwise HELD_BACK or TOO_LARGE.
 
         ``owner`` and ``partition`` may be SEVERAL. Without quotas, ``owner`` must be.
@@ -138,10 +138,10 @@ cdef class JobFilter:
             return HELD_BACK
         return PASSES
 
-    cdef int judge_job(self, Py_ssize_t job) except -1:
+    cdef int check_job(self, Py_ssize_t job) except -1:
         cdef Py_ssize_t owner = SEVERAL if self.quota is None else self.quota.owner_J[job]
         cdef Py_ssize_t partition = partition_of(self.resources, job) if self.checks_resources or self.checks_final else SEVERAL
-        return self.judge(self.profile_of(job), owner, partition)
+        return self.check_profile(self.profile_of(job), owner, partition)
 
 
 cdef inline bint lacks_quota(JobFilter self, const int64_t *profile, Py_ssize_t owner) except -1:

@@ -238,7 +238,7 @@ cdef bint filter_and_search(LaneOrder self, Py_ssize_t index) except -1:
     """Do the work of ``search`` for a subtree that it cannot skip. This is a call, while the tests that skip one are inlined."""
     cdef Subtree *subtree = self.at(index)
     prefetch_children(self, subtree)
-    cdef int verdict = judge(self, index)
+    cdef int verdict = check_subtree(self, index)
     cdef bint are_all_too_large = search_within(self, subtree) if verdict == PASSES else verdict == TOO_LARGE
     if are_all_too_large:
         subtree.too_large_at = self.partitions.version
@@ -265,13 +265,13 @@ cdef inline bint has_no_candidate(LaneOrder self, const Subtree *subtree) noexce
     return subtree.too_large_at >= self.partitions.items[subtree.partition].gained_at
 
 
-cdef inline int judge(LaneOrder self, Py_ssize_t index) except -1:
+cdef inline int check_subtree(LaneOrder self, Py_ssize_t index) except -1:
     """Return what the filter says of a subtree's minimum profile."""
     cdef const Subtree *subtree = self.at(index)
     if subtree.bit == LEAF and self.job_filter.quota is not None:  # without quotas, a leaf's record has the job's present profile
-        return self.job_filter.judge_job(subtree.earliest)
+        return self.job_filter.check_job(subtree.earliest)
     cdef Py_ssize_t owner = SEVERAL if self.job_filter.quota is None else subtree.owner
-    return self.job_filter.judge(minimum_of(self, index), owner, subtree.partition)
+    return self.job_filter.check_profile(minimum_of(self, index), owner, subtree.partition)
 
 
 cdef inline void prefetch_children(LaneOrder self, const Subtree *subtree) noexcept:

@@ -66,7 +66,7 @@ cdef inline bint search_by_shares(LaneOrder self, Py_ssize_t index, Key bound) e
     bound.used_share = <float> (bound.used_share * self.deflation)
     if not key_precedes(&bound, &self.best_key):
         return False
-    cdef int verdict = PASSES if passes_all(self.job_filter) else judge(self, index)
+    cdef int verdict = PASSES if passes_all(self.job_filter) else check_subtree(self, index)
     cdef bint are_all_too_large = verdict == TOO_LARGE
     if verdict == PASSES:
         are_all_too_large = search_children(self, index) if subtree.owner == SEVERAL else search_lane(self, subtree)

@@ -153,7 +153,7 @@ cdef class LazyOrder(Order):
                 continue
             item = ranked_at(ranking, position)
             if precedes(&item, &best) and precedes(&self.last_taken, &item) and self.is_member_J[item.job]:
-                if is_unfiltered or self.job_filter.judge_job(item.job) == PASSES:
+                if is_unfiltered or self.job_filter.check_job(item.job) == PASSES:
                     best = item
                     key_max = INFINITY if ranking.has_priorities else best.key
         return best

@@ -1,6 +1,6 @@
 """Yield the jobs of a batch queue in priority order, skipping those that certainly cannot start.
 
-An ``Order`` yields those of its *members* (the jobs that are currently in it) that pass a ``JobFilter``. The filter judges a job by its
+An ``Order`` yields those of its *members* (the jobs that are currently in it) that pass a ``JobFilter``. The filter checks a job by its
 *profile*, a vector of its run time, its requests and its demand for its owner's quota. If a profile passes, so does every smaller one.
 
 ``RankedOrder`` is a sorted list, whose order may change with each *decision* (one scheduling round of the queue). There are three other
@@ -195,7 +195,7 @@ cdef inline Py_ssize_t next_passing(RankedOrder self) except -1:
     cdef bint is_unfiltered = passes_all(self.job_filter)
     for position in range(self.cursor, self.ranked_count):
         job = self.ranked[position].job
-        if self.is_member_J[job] and (is_unfiltered or self.job_filter.judge_job(job) == PASSES):
+        if self.is_member_J[job] and (is_unfiltered or self.job_filter.check_job(job) == PASSES):
             return position
     return self.ranked_count
 
