@@ -1,12 +1,12 @@
 """``IndexedOrder``: find the first job of a batch queue that may start, without looking at most of the others.
 
-All jobs of the trace are in a fixed binary tree that keeps similar ones together. The *members* are the jobs that wait now, and a job's
-*rank* is its position in the queue's order. Each subtree stores the lowest rank of its members, and the minimum of their *profiles*, the
+All jobs of the trace are in a fixed binary tree that keeps similar ones together. The *members* are the jobs that wait now, and each job has
+a fixed *position* in the queue's order. Each subtree stores the lowest position of its members, and the minimum of their *profiles*, the
 vectors by which a ``JobFilter`` checks them. For example, jobs with (8, 16) and (12, 4) of cpu and memory have the minimum (8, 4). If no
 node has that much free, a search skips both.
 
 ``take`` hides a member from later searches until ``rewind``. The other members are *visible*. A hidden member counts in the minimum
-profiles, but not in the lowest ranks.
+profiles, but not in the lowest positions.
 
 A subtree whose members were all too large is not searched again until it gets a new member, or a node of their *partition* (the nodes that
 they may use) gains free resources.
@@ -27,8 +27,8 @@ import numpy as np
 
 cdef enum:
     ROOT = 0
-    NO_RANK = 0x7FFFFFFF  # after every real rank
-    LEAF_JOBS_MAX = 8  # shrinks to 1
+    NO_POSITION = 0x7FFFFFFF  # after every real position
+    LEAF_JOBS_MAX = 8         # shrinks to 1
 
 
 cdef struct Listing:
@@ -43,17 +43,17 @@ cdef class IndexedOrder(Order):
 
     Args:
         job_filter: Rules out jobs that cannot start.
-        rank_J: Each job's position in the order.
+        position_J: Each job's position in the order.
         code_J: A non-negative number for each job. The tree splits the jobs by the highest bit in which their codes differ. The search is
             fastest if the bits give the partition first, then the owner, and then the profile.
         group_shift: Jobs with an equal ``code >> group_shift`` are a *group*. Each group gets a subtree of its own.
     """
 
-    def __init__(self, JobFilter job_filter not None, rank_J, code_J, int group_shift=63):
-        cdef Py_ssize_t slot, job, count = len(rank_J)
+    def __init__(self, JobFilter job_filter not None, position_J, code_J, int group_shift=63):
+        cdef Py_ssize_t slot, job, count = len(position_J)
         self.job_filter = job_filter
         self.partitions = job_filter.resources.partitions if job_filter.size_width else None
-        self.rank_J = rank_J
+        self.position_J = position_J
         self.group_shift = group_shift
         self.is_member_J = np.zeros(count, np.uint8)
         self.is_taken_J = <uint8_t *> zeroed(count)
@@ -61,14 +61,14 @@ cdef class IndexedOrder(Order):
         self.unhidden = -1
         self.slots = <Slot *> zeroed(count * sizeof(Slot))
         self.slot_J = <int32_t *> zeroed(count * sizeof(int32_t))
-        self.job_by_rank = <int32_t *> zeroed(count * sizeof(int32_t))
+        self.job_by_position = <int32_t *> zeroed(count * sizeof(int32_t))
         by_code = code_J.argsort(kind="stable")
         cdef const Py_ssize_t *jobs = <Py_ssize_t *> memory_of(by_code, count * sizeof(Py_ssize_t))
         for slot in range(count):
             job = jobs[slot]
-            self.slots[slot] = Slot(job, ROOT, NO_RANK)
+            self.slots[slot] = Slot(job, ROOT, NO_POSITION)
             self.slot_J[job] = slot
-            self.job_by_rank[self.rank_J[job]] = job
+            self.job_by_position[self.position_J[job]] = job
         build_tree(self, code_J.take(by_code))
 
     def __dealloc__(self):
@@ -76,7 +76,7 @@ cdef class IndexedOrder(Order):
         PyMem_Free(self.minimum_TX)
         PyMem_Free(self.slots)
         PyMem_Free(self.slot_J)
-        PyMem_Free(self.job_by_rank)
+        PyMem_Free(self.job_by_position)
         PyMem_Free(self.is_taken_J)
         PyMem_Free(self.taken)
 
@@ -111,11 +111,11 @@ cdef class IndexedOrder(Order):
             hide(self, self.unhidden)
             self.unhidden = -1
         if passes_all(self.job_filter):
-            self.best_rank = self.subtrees[<int> ROOT].rank
+            self.best_position = self.subtrees[<int> ROOT].position
         else:
-            self.best_rank = NO_RANK
+            self.best_position = NO_POSITION
             search_subtree(self, ROOT)
-        return -1 if self.best_rank == NO_RANK else self.job_by_rank[self.best_rank]
+        return -1 if self.best_position == NO_POSITION else self.job_by_position[self.best_position]
 
     cdef Py_ssize_t take(self) except -2:
         cdef Py_ssize_t job = self.peek()
@@ -127,14 +127,14 @@ cdef class IndexedOrder(Order):
         return job
 
     def members_Q(self):
-        cdef Py_ssize_t position
+        cdef Py_ssize_t index
         self.rewind()
         members = np.empty(self.member_count, np.int64)
         cdef int64_t *values = <int64_t *> memory_of(members, self.member_count * sizeof(int64_t))
-        write_ranks(self, ROOT, values)
+        write_positions(self, ROOT, values)
         members.sort()
-        for position in range(self.member_count):
-            values[position] = self.job_by_rank[values[position]]
+        for index in range(self.member_count):
+            values[index] = self.job_by_position[values[index]]
         return members
 
     cdef Py_ssize_t list_passing(self, int32_t *jobs, Py_ssize_t count_max) except -2:
@@ -163,7 +163,7 @@ cdef Subtree *add_subtree(IndexedOrder self, const int64_t *codes, Py_ssize_t st
     cdef Py_ssize_t index = self.subtree_count
     cdef Subtree *subtree = &self.subtrees[index]
     self.subtree_count += 1
-    subtree[0] = Subtree(NO_RANK, parent, 0, start, end, SEVERAL, SEVERAL, 0)
+    subtree[0] = Subtree(NO_POSITION, parent, 0, start, end, SEVERAL, SEVERAL, 0)
     if is_leaf(self, codes, start, end):
         fill_leaf(self, index)
         return subtree
@@ -192,14 +192,14 @@ cdef void fill_leaf(IndexedOrder self, Py_ssize_t index) noexcept:
 # ---- searching ---------------------------------------------------------------------------------------------------------------
 
 cdef inline bint search_subtree(IndexedOrder self, Py_ssize_t index) except -1:
-    """Lower ``best_rank`` to that of the first job in a subtree that passes the filter.
+    """Lower ``best_position`` to that of the first job in a subtree that passes the filter.
 
     Return True if all the subtree's visible members proved too large, and False if some are not, or were not tested.
     """
     cdef Subtree *subtree = &self.subtrees[index]
-    if subtree.rank == NO_RANK or is_still_too_large(self, subtree):
+    if subtree.position == NO_POSITION or is_still_too_large(self, subtree):
         return True
-    if subtree.rank >= self.best_rank or not search_within(self, index):
+    if subtree.position >= self.best_position or not search_within(self, index):
         return False
     subtree.too_large_at = self.partitions.version
     return True
@@ -213,8 +213,8 @@ cdef bint search_within(IndexedOrder self, Py_ssize_t index) except -1:
         return verdict == TOO_LARGE
     if not subtree.right:
         return search_leaf(self, subtree)
-    # Search the child with the lower rank first, since its result often rules out the other child.
-    cdef bint is_left_first = self.subtrees[index + 1].rank == subtree.rank
+    # Search the child with the lower position first, since its result often rules out the other child.
+    cdef bint is_left_first = self.subtrees[index + 1].position == subtree.position
     cdef bint is_first_too_large = search_subtree(self, index + 1 if is_left_first else subtree.right)
     cdef bint is_second_too_large = search_subtree(self, subtree.right if is_left_first else index + 1)
     return is_first_too_large and is_second_too_large
@@ -238,12 +238,12 @@ cdef inline bint search_leaf(IndexedOrder self, const Subtree *leaf) except -1:
     cdef Slot slot
     cdef int verdict
     for slot in self.slots[leaf.start : leaf.end]:
-        if slot.rank < self.best_rank:
+        if slot.position < self.best_position:
             verdict = self.job_filter.check_job(slot.job)
             are_all_too_large &= verdict == TOO_LARGE
             if verdict == PASSES:
-                self.best_rank = slot.rank
-        elif slot.rank != NO_RANK:
+                self.best_position = slot.position
+        elif slot.position != NO_POSITION:
             are_all_too_large = False
     return are_all_too_large
 
@@ -251,7 +251,7 @@ cdef inline bint search_leaf(IndexedOrder self, const Subtree *leaf) except -1:
 cdef bint list_subtree(IndexedOrder self, Py_ssize_t index, Listing *listing) except -1:
     """Add a subtree's passing members to a listing, until that overflows. Return whether all its visible members proved too large."""
     cdef Subtree *subtree = &self.subtrees[index]
-    if subtree.rank == NO_RANK or is_still_too_large(self, subtree):
+    if subtree.position == NO_POSITION or is_still_too_large(self, subtree):
         return True
     if listing.count > listing.count_max:
         return False
@@ -272,7 +272,7 @@ cdef inline bint list_leaf(IndexedOrder self, const Subtree *leaf, Listing *list
     cdef Slot slot
     cdef int verdict
     for slot in self.slots[leaf.start : leaf.end]:
-        if slot.rank == NO_RANK:
+        if slot.position == NO_POSITION:
             continue
         verdict = self.job_filter.check_job(slot.job)
         are_all_too_large &= verdict == TOO_LARGE
@@ -282,19 +282,19 @@ cdef inline bint list_leaf(IndexedOrder self, const Subtree *leaf, Listing *list
     return are_all_too_large
 
 
-cdef int64_t *write_ranks(IndexedOrder self, Py_ssize_t index, int64_t *ranks) noexcept:
-    """Write the ranks of a subtree's visible members, and return the address after the last."""
+cdef int64_t *write_positions(IndexedOrder self, Py_ssize_t index, int64_t *positions) noexcept:
+    """Write the positions of a subtree's visible members, and return the address after the last."""
     cdef const Subtree *subtree = &self.subtrees[index]
     cdef Slot slot
-    if subtree.rank == NO_RANK:
-        return ranks
+    if subtree.position == NO_POSITION:
+        return positions
     if subtree.right:
-        return write_ranks(self, subtree.right, write_ranks(self, index + 1, ranks))
+        return write_positions(self, subtree.right, write_positions(self, index + 1, positions))
     for slot in self.slots[subtree.start : subtree.end]:
-        if slot.rank != NO_RANK:
-            ranks[0] = slot.rank
-            ranks += 1
-    return ranks
+        if slot.position != NO_POSITION:
+            positions[0] = slot.position
+            positions += 1
+    return positions
 
 
 # ---- updating ----------------------------------------------------------------------------------------------------------------
@@ -306,11 +306,11 @@ cdef inline int64_t *minimum_of(IndexedOrder self, Py_ssize_t index) noexcept:
 cdef inline void show(IndexedOrder self, Py_ssize_t job) noexcept:
     cdef Slot *slot = &self.slots[self.slot_J[job]]
     cdef Py_ssize_t index = slot.leaf
-    if slot.rank != NO_RANK:
+    if slot.position != NO_POSITION:
         return
-    slot.rank = self.rank_J[job]
+    slot.position = self.position_J[job]
     while index >= 0:
-        self.subtrees[index].rank = min(self.subtrees[index].rank, slot.rank)
+        self.subtrees[index].position = min(self.subtrees[index].position, slot.position)
         self.subtrees[index].too_large_at = 0
         index = self.subtrees[index].parent
 
@@ -318,24 +318,24 @@ cdef inline void show(IndexedOrder self, Py_ssize_t job) noexcept:
 cdef inline void hide(IndexedOrder self, Py_ssize_t job) noexcept:
     cdef Slot *slot = &self.slots[self.slot_J[job]]
     cdef Py_ssize_t index = slot.leaf
-    cdef int32_t rank = slot.rank
-    if rank == NO_RANK:
+    cdef int32_t position = slot.position
+    if position == NO_POSITION:
         return
-    slot.rank = NO_RANK
-    while index >= 0 and self.subtrees[index].rank == rank:
-        self.subtrees[index].rank = lowest_rank(self, index)
+    slot.position = NO_POSITION
+    while index >= 0 and self.subtrees[index].position == position:
+        self.subtrees[index].position = lowest_position(self, index)
         index = self.subtrees[index].parent
 
 
-cdef inline int32_t lowest_rank(IndexedOrder self, Py_ssize_t index) noexcept:
+cdef inline int32_t lowest_position(IndexedOrder self, Py_ssize_t index) noexcept:
     cdef const Subtree *subtree = &self.subtrees[index]
-    cdef int32_t rank = NO_RANK
+    cdef int32_t position = NO_POSITION
     cdef Slot slot
     if subtree.right:
-        return min(self.subtrees[index + 1].rank, self.subtrees[subtree.right].rank)
+        return min(self.subtrees[index + 1].position, self.subtrees[subtree.right].position)
     for slot in self.slots[subtree.start : subtree.end]:
-        rank = min(rank, slot.rank)
-    return rank
+        position = min(position, slot.position)
+    return position
 
 
 cdef void lower_minima(IndexedOrder self, Py_ssize_t job) noexcept:
@@ -379,9 +379,9 @@ cdef inline Py_ssize_t common(Py_ssize_t first, Py_ssize_t second) noexcept:
 
 
 cdef Py_ssize_t split(const int64_t *codes, Py_ssize_t start, Py_ssize_t end) noexcept:
-    """Split a range of sorted codes by the highest bit in which they differ, and return the position of the first that has this bit set.
+    """Split a range of sorted codes by the highest bit in which they differ, and return the slot of the first that has this bit set.
 
-    For 0b100, 0b101 and 0b110, that is the position of 0b110. If all codes are equal, return the middle of the range.
+    For 0b100, 0b101 and 0b110, that is the slot of 0b110. If all codes are equal, return the middle of the range.
     """
     cdef Py_ssize_t middle, low = start, high = end - 1
     cdef int64_t first = codes[low], last = codes[high]

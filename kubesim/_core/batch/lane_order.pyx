@@ -210,7 +210,7 @@ cdef class LaneOrder(Order):
         return swaps_owners(self, owner, other, Passing(was_tied, will_tie))
 
 
-cdef inline Ranked rank_of(LaneOrder self, Py_ssize_t job) noexcept:
+cdef inline Ranked as_ranked(LaneOrder self, Py_ssize_t job) noexcept:
     return Ranked(self.jobs.mean_seconds(job, self.measure), self.jobs.priority_J[job], job)
 
 
@@ -219,8 +219,8 @@ cdef Key *write_keys(LaneOrder self, Py_ssize_t index, Key *keys) noexcept:
     cdef const Subtree *subtree = self.at(index)
     if subtree.bit != LEAF:
         return write_keys(self, subtree.children[1], write_keys(self, subtree.children[0], keys))
-    cdef Ranked rank = rank_of(self, subtree.earliest)
-    keys[0] = Key(rank.priority, rank.key, 0, rank.job) if self.shares is None else key_of(self, subtree.owner, rank)
+    cdef Ranked item = as_ranked(self, subtree.earliest)
+    keys[0] = Key(item.priority, item.key, 0, item.job) if self.shares is None else key_of(self, subtree.owner, item)
     return keys + 1
 
 

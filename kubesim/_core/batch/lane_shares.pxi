@@ -18,9 +18,9 @@ cdef Key BEFORE_ALL = Key(INT32_MAX, 0, 0, 0)
 cdef Key AFTER_ALL = Key(<int64_t> INT32_MIN - 1, 0, 0, NO_JOB)
 
 
-cdef inline Key key_of(LaneOrder self, Py_ssize_t owner, Ranked rank) noexcept:
+cdef inline Key key_of(LaneOrder self, Py_ssize_t owner, Ranked item) noexcept:
     cdef double used_share = self.shares.used_share(owner) if self.shares.counts_usage else 0
-    return Key(rank.priority, used_share, self.shares.accounts[owner].held_share, rank.job)
+    return Key(item.priority, used_share, self.shares.accounts[owner].held_share, item.job)
 
 
 # ---- searching. The functions that return a bint say whether all visible members of a subtree proved too large -------------------

@@ -221,14 +221,14 @@ cdef int allocate_subtrees(LaneOrder self, Py_ssize_t job_count) except -1:
 # ---- what a subtree knows of its members. Each ``update_`` goes up from a subtree that is no leaf, until one stays the same ------
 
 cdef void show(LaneOrder self, Py_ssize_t job) noexcept:
-    cdef Ranked rank = rank_of(self, job)
+    cdef Ranked item = as_ranked(self, job)
     cdef Py_ssize_t lane = NO_SUBTREE, index = self.leaf_J[job]
     cdef Subtree *subtree
     while index:
         subtree = self.at(index)
         subtree.too_large_at = 0
-        if precedes(&rank, &subtree.first):
-            subtree.first = rank
+        if precedes(&item, &subtree.first):
+            subtree.first = item
         if agrees_up_to(subtree, OWNER_WORD):
             lane = index
         index = subtree.parent

@@ -42,11 +42,11 @@ cdef class RankedOrder(Order):
     cdef Ranking ranking            # None without a rank function
     cdef int32_t *position_J        # each job's position in ``ranking``; any value for a job that is not there
 
-    # For ``rank_of``:
+    # For ``as_ranked``:
     cdef int64_t decision           # counts the decisions, from 1
     cdef Reading *reading_J
     cdef bint is_resumed            # whether ``resume`` was called in this decision
 
     cdef int sort_ranking(self) except -1
     cdef int resume(self) except -1
-    cdef Ranked rank_of(self, Py_ssize_t job) noexcept
+    cdef Ranked as_ranked(self, Py_ssize_t job) noexcept

@@ -148,7 +148,7 @@ cdef class RankedOrder(Order):
         return place_moved(self, take_out_reranked(self))
 
     cdef int resume(self) except -1:
-        """Sort the present members for the same decision, by the keys that ``rank_of`` gives."""
+        """Sort the present members for the same decision, by the keys that ``as_ranked`` gives."""
         self.is_resumed = True
         return sort_members(self)
 
@@ -166,7 +166,7 @@ cdef class RankedOrder(Order):
             self.cursor += 1
         return job
 
-    cdef Ranked rank_of(self, Py_ssize_t job) noexcept:
+    cdef Ranked as_ranked(self, Py_ssize_t job) noexcept:
         """Return what a job would be sorted by. It need not be a member. This does not work with a ``Ranking``.
 
         The first answer holds for the whole decision, even if the job is suspended and charged for a restart.
@@ -301,7 +301,7 @@ cdef inline double read_key(RankedOrder self, Py_ssize_t job) noexcept:
         return self.key_J[job]
     if not self.jobs.active_J[job] and self.jobs.queued_J[job] == unit_count(self.jobs, job):  # all of it waits
         self.key_state_J[job] = KEY_VALID
-    return self.rank_of(job).key if self.is_resumed else self.jobs.mean_seconds(job, self.measure)
+    return self.as_ranked(job).key if self.is_resumed else self.jobs.mean_seconds(job, self.measure)
 
 
 cdef void merge(Ranked *items, Py_ssize_t count, const Ranked *added, Py_ssize_t added_count) noexcept:

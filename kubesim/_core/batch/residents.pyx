@@ -69,7 +69,7 @@ cdef class ResidentIndex(NodeIndex):
     cdef int add(self, Py_ssize_t pod) except -1:
         """Record that a Pod is on its node."""
         cdef Py_ssize_t row = self.resources.row_P[pod]
-        cdef RankedPod resident = ranked_unit(self.order.rank_of(self.resources.jobs.job_P[pod]), unit_of(self.resources.jobs, pod))
+        cdef RankedPod resident = ranked_unit(self.order.as_ranked(self.resources.jobs.job_P[pod]), unit_of(self.resources.jobs, pod))
         resident.pod = pod
         self.note_change(row)
         return insert(&self.residents_N[row].stack, resident)
@@ -95,7 +95,7 @@ cdef class ResidentIndex(NodeIndex):
             residents.ranked_ns = self.now_ns
             for position in range(residents.stack.count):
                 resident = residents.stack.items[position]
-                resident.rank = self.order.rank_of(resident.rank.job)
+                resident.rank = self.order.as_ranked(resident.rank.job)
                 sink(residents.stack.items, position, resident)
         return &residents.stack
 

@@ -37,7 +37,7 @@ class SortKeys:
     """The sort keys of the queued jobs.
 
     Attributes:
-        fixed_rank_J: Each job's position in the order, or None if each decision must read that from the order.
+        fixed_position_J: Each job's position in the order, or None if each decision must read that from the order.
         is_fixed: Whether two jobs are always in the same order. In a run that takes jobs, their positions may be unknown even so.
         rank_function: The user's rank, or None.
     """
@@ -48,16 +48,16 @@ class SortKeys:
         self._rank = queue.rank
         self.rank_function = RankFunction(queue.rank) if callable(queue.rank) else None
         self.is_fixed = queue.order is not None or queue.rank in (None, "fifo", "sjf")
-        self.fixed_rank_J: Ints | None = None
+        self.fixed_position_J: Ints | None = None
         if queue.order is not None:
-            self.fixed_rank_J = _positions_by_order(queue.order, columns)
+            self.fixed_position_J = _positions_by_order(queue.order, columns)
         elif queue.rank in (None, "fifo"):
-            self.fixed_rank_J = self.fifo_ranks()
+            self.fixed_position_J = self.default_positions()
         elif queue.rank == "sjf" and not columns.trace.takes_jobs:
-            self.fixed_rank_J = _sort_positions([-columns.priority_J, columns.duration_J])
+            self.fixed_position_J = _sort_positions([-columns.priority_J, columns.duration_J])
 
-    def fifo_ranks(self) -> Ints:
-        """Return the ranks of the default order. In a run that takes jobs they go by priority, and their readers break ties by arrival."""
+    def default_positions(self) -> Ints:
+        """Return the positions in the default order. In a run that takes jobs they go by priority, and readers break ties by arrival."""
         trace = self._columns.trace
         if not trace.takes_jobs:
             return fifo_positions(self._columns)
@@ -65,8 +65,8 @@ class SortKeys:
 
     def source(self) -> Ints | int | Ranking:
         """Return where a ``RankedOrder`` gets the keys from."""
-        if self.fixed_rank_J is not None:
-            return self.fixed_rank_J
+        if self.fixed_position_J is not None:
+            return self.fixed_position_J
         if self.rank_function is None:
             return MEASURES[str(self._rank)]
         jobs_of = partial(QueuedJobs, self._state)

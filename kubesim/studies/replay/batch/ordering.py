@@ -53,17 +53,17 @@ def queue_order(player: Player, queue: BatchQueue, jobs: Jobs, keys: SortKeys, n
     trace = player.trace
     job_filter, size_JX = _job_filter(trace, queue, nodes, limits)
 
-    def build_index(rank_J: Ints) -> IndexedOrder:
+    def build_index(position_J: Ints) -> IndexedOrder:
         group_J = _partitions(trace, queue, nodes)
         if limits.quota is not None:
             group_J = (group_J << len(trace.owners).bit_length()) | trace.owner_J
         key_J, key_bits = _z_order(size_JX, bits_max=CODE_BITS - int(group_J.max()).bit_length())
-        return IndexedOrder(job_filter, rank_J, (group_J << key_bits) | key_J, group_shift=key_bits)
+        return IndexedOrder(job_filter, position_J, (group_J << key_bits) | key_J, group_shift=key_bits)
 
     lists_all_for_autoscaler = player.autoscaler is not None and not is_strict(queue)
     visits_all_jobs = queue.suspend or lists_all_for_autoscaler
-    if keys.fixed_rank_J is not None and not visits_all_jobs:
-        return build_index(keys.fixed_rank_J)
+    if keys.fixed_position_J is not None and not visits_all_jobs:
+        return build_index(keys.fixed_position_J)
     sorted_order = RankedOrder(job_filter, jobs, keys.source())
     if visits_all_jobs or queue.backfill == CONSERVATIVE or not callable(queue.rank):
         return sorted_order

@@ -68,14 +68,14 @@ class QueueParts(NamedTuple):
         heads = None
         if easy is not None and self.quota is not None:
             # A share is the same for all jobs of an owner, so it does not reorder them.
-            heads = OwnerHeads(easy, self.keys.fixed_rank_J if self.shares is None else self.keys.fifo_ranks())
+            heads = OwnerHeads(easy, self.keys.fixed_position_J if self.shares is None else self.keys.default_positions())
         order = self._order(heads)
         nodes = self.nodes
         return InOrderStrategy(self.fit, order, lambda: nodes.shape_J, self.queue.blocking, easy), order
 
     def _conservative(self, interval_ns: int) -> tuple[Strategy, Order]:
         """Keep a reservation for each job. Its start is a multiple of ``interval_ns``, since it would be missed otherwise."""
-        kept = KeptReservations(self._forecast(interval_ns), self.keys.fixed_rank_J, self.nodes.shape_J)
+        kept = KeptReservations(self._forecast(interval_ns), self.keys.fixed_position_J, self.nodes.shape_J)
         order = self._order()
         return ConservativeStrategy(kept, order), order
 
