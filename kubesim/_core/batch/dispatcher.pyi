@@ -4,6 +4,7 @@ from numpy.typing import NDArray
 from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.polled import PolledQueue
 from kubesim._core.batch.quota import Quota
+from kubesim._core.batch.ranking import HoldingSet
 from kubesim._core.batch.shares import FairShares
 from kubesim._core.batch.strategy import Strategy
 from kubesim._core.replay.feed import JobFeed
@@ -18,7 +19,7 @@ class Dispatcher(PolledQueue):
     filter_masks: object
     add_job: object
     charges: object
-    holdings_read: set[str] | None
+    holdings_read: HoldingSet | None
     def __init__(
         self,
         player: JobFeed,
@@ -36,7 +37,7 @@ class Dispatcher(PolledQueue):
     @property
     def start_count(self) -> int: ...
     @property
-    def holdings_ranked_by(self) -> set[str]: ...
+    def holdings_ranked_by(self) -> HoldingSet: ...
     def on_nodes_change(self) -> None: ...
     def on_forbidden_fit(self, unit: int) -> None: ...
     def forget_rows(self) -> None: ...

@@ -48,12 +48,10 @@ cdef class Source:
 cdef class RankFormulas(Formulas):
     """The formulas of one rank. ``source_of(name, arguments)`` returns the ``Source`` of a field."""
 
-    def __init__(self, Members members not None, source_of, set holdings_read not None):
+    def __init__(self, Members members not None, source_of):
         Formulas.__init__(self, False)
         self.members = members
         self.source_of = source_of
-        self.holdings_read = holdings_read
-        self.holdings_by_formula = []
         self.sources = []
         self.reads_only_owners = True
 
@@ -61,7 +59,6 @@ cdef class RankFormulas(Formulas):
         """Add a formula, right after its recording."""
         cdef Source source
         Formulas.add(self, recording, None)
-        self.holdings_by_formula.append(self.holdings_read.copy())
         for field in self.fields[len(self.sources) :]:
             source = None if field is None or field[0] == "position" else self.source_of(*field)
             self.sources.append(source)
@@ -69,7 +66,7 @@ cdef class RankFormulas(Formulas):
         self.reads_only_owners &= not self.compares and not self.formulas[self.count - 1].has_leading
 
     cdef const Formula *find(self, double now) except? NULL:
-        """Return the first formula whose guards hold, or NULL. If it has a score, ``holdings_read`` becomes what the function would read."""
+        """Return the first formula whose guards hold, or NULL."""
         cdef Py_ssize_t number
         cdef Py_ssize_t owner_count = self.members.head_O.shape[0]
         cdef bint is_exact = True
@@ -81,16 +78,11 @@ cdef class RankFormulas(Formulas):
         for number in range(len(self.requests)):
             read = self.requests[number]
             fill(self.request_items + number * STEP, now if read is None else read())
-        cdef const Formula *formula = self.first_passed() if is_exact else NULL
-        self.note_holdings(formula)
-        return formula
+        return self.first_passed() if is_exact else NULL
 
     @cython.overflowcheck(False)  # with it, Cython subtracts pointers as bytes
-    cdef int note_holdings(self, const Formula *formula) except -1:
-        if self.holdings_read:
-            self.holdings_read.clear()
-        if formula != NULL and formula.has_score and (holdings := <set> self.holdings_by_formula[formula - &self.formulas[0]]):
-            self.holdings_read |= holdings
+    cdef int holdings_of(self, const Formula *formula) noexcept:
+        return self.holdings_by_formula[formula - &self.formulas[0]]
 
 
 cdef bint pack(RankFormulas formulas, Source source, double *packed) except -1:

@@ -12,12 +12,18 @@ cdef struct Ranked:  # a job with what it is sorted by: the higher priority, the
 
 
 @cython.final
+cdef class HoldingSet:
+    cdef int bits
+
+
+@cython.final
 cdef class Ranking:
     cdef object rank, keys, jobs_of
-    cdef set holdings_read
+    cdef HoldingSet holdings_read
     cdef object log             # the ``RankLog`` of a run that takes jobs, or None
     cdef object pacing, formulas  # only ranking.pyx knows their types, so that the other orders do not depend on those
     cdef Members members        # the jobs that the next call will rank
+    cdef Ranked prepared_first  # the next ``first``, while ``RankFormulas.prepared`` is set
 
     # The last call:
     cdef int64_t now_ns

@@ -39,6 +39,23 @@ cdef enum:
 
 
 @cython.final
+cdef class HoldingSet:
+    """A set of *holdings*, the values that the start of a job changes. Each is one bit, since each ranking fills and empties the set."""
+
+    def __bool__(self):
+        return self.bits != 0
+
+    def __contains__(self, int holding):
+        return self.bits & holding != 0
+
+    def add(self, int holding):
+        self.bits |= holding
+
+    def clear(self):
+        self.bits = 0
+
+
+@cython.final
 cdef class Ranking:
     """The jobs to rank, and the last answer.
 
@@ -49,7 +66,7 @@ cdef class Ranking:
         holdings_read: The set to which those jobs add each holding that is read.
     """
 
-    def __init__(self, owner_J, Py_ssize_t owner_count, rank, keys, jobs_of, set holdings_read not None):
+    def __init__(self, owner_J, Py_ssize_t owner_count, rank, keys, jobs_of, HoldingSet holdings_read not None):
         self.rank = rank
         self.keys = keys
         self.jobs_of = jobs_of
@@ -114,7 +131,8 @@ cdef class Ranking:
         if formula == NULL or not formula.has_score or not formulas.is_by_owner:
             return False
         formulas.run(&formula.score, spare_field(formulas))  # the last ranking stays as it is
-        if first_of_owners(self.members, spare_field(formulas)).job != NO_HEAD:
+        self.prepared_first = first_of_owners(self.members, spare_field(formulas))
+        if self.prepared_first.job != NO_HEAD:
             formulas.prepared = formula
         return formulas.prepared != NULL
 
@@ -162,9 +180,10 @@ cdef bint rank_by_formula(Ranking self) except -1:
     if pacing.use_count <= pacing.paused_until or not self.count:
         return False
     if self.formulas is None:
-        self.formulas = RankFormulas(self.members, self.keys.source_of, self.holdings_read)
+        self.formulas = RankFormulas(self.members, self.keys.source_of)
     cdef RankFormulas formulas = <RankFormulas> self.formulas
     cdef const Formula *formula = formulas.find(seconds_of(self.now_ns))
+    self.holdings_read.bits = 0  # a field may have read some
     if formula == NULL and formulas.count == FORMULAS_MAX:
         self.rank.no_formula_reason = f"more than {FORMULAS_MAX} branches"
     elif formula == NULL and self.count > 1:  # an array of one job could not be told from a constant
@@ -172,9 +191,9 @@ cdef bint rank_by_formula(Ranking self) except -1:
     if formula == NULL or not formula.has_score:
         return False
     if read_formula(self, formula):
+        self.holdings_read.bits = formulas.holdings_of(formula)
         pacing.formula_count += 1
         return True
-    self.holdings_read.clear()
     if pacing.note_doubt():
         self.rank.note_many_doubts()
         self.formulas = None
@@ -188,10 +207,10 @@ cdef inline double *spare_field(RankFormulas formulas) except NULL:
 cdef bint take_prepared_keys(Ranking self) except -1:
     cdef RankFormulas formulas = <RankFormulas> self.formulas
     memcpy(&self.key_O[0], spare_field(formulas), self.key_O.shape[0] * sizeof(double))
-    formulas.note_holdings(formulas.prepared)
+    self.holdings_read.bits = formulas.holdings_of(formulas.prepared)
     formulas.prepared = NULL
     self.has_priorities = False
-    self.first = first_of_owners(self.members, &self.key_O[0])
+    self.first = self.prepared_first
     self.is_deferred = True
     (<Pacing> self.pacing).formula_count += 1
     return True
@@ -206,9 +225,10 @@ cdef bint record(Ranking self) except -1:
     except NotImplementedError as error:
         give_up(self, str(error))
         return False
+    formulas.holdings_by_formula[formulas.count - 1] = self.holdings_read.bits
     cdef const Formula *formula = formulas.find(now)
     cdef bint has_keys = formula != NULL and formula.has_score and read_formula(self, formula)
-    self.holdings_read.clear()
+    self.holdings_read.bits = 0
     if not has_keys:
         return False
     self.complete()

@@ -4,7 +4,7 @@
 # resources), it is called again after each start. If that changes the order, the decision goes back to the front of the queue. The built-in
 # ranks by fair share act like such a function.
 
-from kubesim._core.batch.ranking cimport Ranking
+from kubesim._core.batch.ranking cimport HoldingSet, Ranking
 
 
 @cython.final
@@ -15,27 +15,26 @@ cdef class Sorter:
     cdef Ranking ranking  # that of a ``LazyOrder``, or None
     cdef bint ranks_by_shares
     cdef bint rank_reads_holdings  # the last call of the rank function has read a holding
-    cdef set holdings_read, holdings_ranked_by  # see the attributes of ``Dispatcher``
+    cdef HoldingSet holdings_read, holdings_ranked_by  # see the attributes of ``Dispatcher``
 
     def __init__(self, Strategy strategy not None, bint ranks_by_shares):
         self.strategy = strategy
         self.ranking = getattr(strategy.order, "ranking", None)
         self.ranks_by_shares = ranks_by_shares
         self.rank_reads_holdings = ranks_by_shares
-        self.holdings_ranked_by = set()
+        self.holdings_ranked_by = HoldingSet()
 
     cdef inline int sort(self, int64_t now_ns, bint is_after_start) except -1:
-        if self.holdings_read:  # forget earlier reads, which may also be those of a user's policy
-            self.holdings_read.clear()
+        if self.holdings_read is not None:  # forget earlier reads, which may also be those of a user's policy
+            self.holdings_read.bits = 0
         if is_after_start:
             (<InOrderStrategy> self.strategy).rank_again(now_ns)
         else:
             self.strategy.begin(now_ns)
         if self.holdings_read is None:
             return 0
-        self.rank_reads_holdings = len(self.holdings_read) > 0
-        if self.rank_reads_holdings:
-            self.holdings_ranked_by |= self.holdings_read
+        self.rank_reads_holdings = self.holdings_read.bits != 0
+        self.holdings_ranked_by.bits |= self.holdings_read.bits
         return 0
 
     cdef bint order_still_matters(self, int64_t now_ns, bint has_autoscaler) except -1:

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from kubesim._core.batch.jobs import ELAPSED, ENDED, REMAINING, RUN_TIME, STARTED, Jobs
+from kubesim._core.batch.ranking import HoldingSet
 from kubesim._core.batch.usage import ChargeLog
 from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND
@@ -28,11 +29,11 @@ from kubesim.studies.replay.batch.owners import ElasticOwnerSums, OwnerSums
 from kubesim.studies.replay.player import Player
 
 # The *holdings*: all values that the start of a job changes. A rank function that has read one is called again after a start.
-ALLOCATED = "owner_allocated"  # and ``state.allocated``
-RUNNING = "running"  # of the jobs, and of the state
-START_TIMES = "started"
-FREE = "free"
-WAITING = "waiting"
+ALLOCATED = 1 << 0  # ``jobs.owner_allocated`` and ``state.allocated``
+RUNNING = 1 << 1  # of the jobs, and of the state
+START_TIMES = 1 << 2
+FREE = 1 << 3
+WAITING = 1 << 4
 
 
 class QueuedJobs:
@@ -200,7 +201,7 @@ class QueueState:
         self._arrived_owners: dict[str, int] = {}  # the index of each, among the first ``_read_count`` jobs
         self._read_count = 0
         self._allocatable: dict[str, Floats] = {}  # only if neither the nodes change, nor which of them the jobs may use
-        self._holdings_read: set[str] = set()  # the dispatcher empties it before each call of a rank function
+        self._holdings_read = HoldingSet()  # the dispatcher empties it before each call of a rank function
 
     def __repr__(self) -> str:
         # Printing the state does not count as reading it, so that it changes no result.
