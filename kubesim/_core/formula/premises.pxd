@@ -7,7 +7,8 @@ cdef struct Premise:  # ``Premises.entries`` owns the three objects
     int kind
     PyObject *owner
     PyObject *key
-    PyObject *value  # NULL if there was none
+    PyObject *value      # NULL if there was none
+    Py_ssize_t position  # of an ITEM, where ``PyDict_Next`` found it; otherwise -1
 
 
 @cython.final

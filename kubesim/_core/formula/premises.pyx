@@ -9,6 +9,8 @@ cimport cython
 from cpython.dict cimport PyDict_GetItem, PyDict_Next
 from cpython.mem cimport PyMem_Free
 from cpython.object cimport Py_TYPE, PyTypeObject
+from cpython.sequence cimport PySequence_Fast_ITEMS
+from libc.string cimport memcmp
 
 from kubesim._core.batch.memory cimport reallocate
 
@@ -18,6 +20,7 @@ cdef extern from "Python.h":
     PyObject *_PyType_Lookup(PyTypeObject *, PyObject *)
     PyObject *PyFunction_GET_CODE(PyObject *)
     PyObject *PyCell_GET(PyObject *)
+    object PyObject_CallNoArgs(PyObject *)
     object PyObject_GenericGetDict(object, void *)
 
 cpdef enum:
@@ -63,8 +66,9 @@ cdef class Premises:
         kind, owner, key, value = entry
         if self.entries.setdefault((kind, id(owner), key), entry) is not entry:
             return 0
+        cdef Py_ssize_t position = position_in(owner, key) if kind == ITEM else -1
         self.items = <Premise *> reallocate(self.items, (self.count + 1) * sizeof(Premise))
-        self.items[self.count] = Premise(kind, <PyObject *> owner, <PyObject *> key, <PyObject *> value)
+        self.items[self.count] = Premise(kind, <PyObject *> owner, <PyObject *> key, <PyObject *> value, position)
         if value is NOTHING:
             self.items[self.count].value = NULL
         self.count += 1
@@ -83,6 +87,8 @@ cdef class Premises:
 
 
 cdef inline bint holds(const Premise *premise) except -1:
+    if premise.position >= 0 and is_in_place(premise):
+        return True
     if premise.kind < ATTRIBUTE:
         return look_up(premise.kind, <object> premise.owner, <object> premise.key) == premise.value
     if premise.kind == ITEMS:
@@ -90,6 +96,24 @@ cdef inline bint holds(const Premise *premise) except -1:
     found = compute(premise.kind, <object> premise.owner, <object> premise.key)
     expected = NOTHING if premise.value == NULL else <object> premise.value
     return found is expected or (premise.kind != ATTRIBUTE and expected == found)
+
+
+cdef Py_ssize_t position_in(mapping, key) noexcept:
+    """Return the position from which ``PyDict_Next`` yields this very key, or -1."""
+    cdef Py_ssize_t position = 0
+    cdef PyObject *found
+    while PyDict_Next(mapping, &position, &found, NULL):
+        if <object> found is key:
+            return position - 1
+    return -1
+
+
+cdef inline bint is_in_place(const Premise *premise) noexcept:
+    """Return whether a dict has the same item at the same position, which is quicker to see than to look it up."""
+    cdef Py_ssize_t position = premise.position
+    cdef PyObject *key
+    cdef PyObject *value
+    return PyDict_Next(<object> premise.owner, &position, &key, &value) and key == premise.key and value == premise.value
 
 
 cdef inline PyObject *look_up(int kind, owner, key) except? NULL:
@@ -108,7 +132,7 @@ cdef inline object compute(int kind, owner, key):
     if kind == ATTRIBUTE:
         return getattr(owner, key, NOTHING)
     if kind == RESULT:
-        return owner()
+        return PyObject_CallNoArgs(<PyObject *> owner)
     if kind == BYTES:
         return owner.tobytes(), owner.shape, owner.dtype
     return tuple(owner if type(owner) is list else chain.from_iterable(owner.items()))
@@ -122,10 +146,7 @@ cdef bint has_items(container, tuple items) except -1:
     if type(container) is list:
         if len(<list> container) != len(items):
             return False
-        for number in range(len(items)):
-            if (<list> container)[number] is not items[number]:
-                return False
-        return True
+        return not items or not memcmp(PySequence_Fast_ITEMS(container), PySequence_Fast_ITEMS(items), len(items) * sizeof(PyObject *))
     if 2 * len(container) != len(items):
         return False
     while PyDict_Next(container, &position, &key, &value):
