@@ -1,7 +1,7 @@
 """``IndexedOrder``: find the first job of a batch queue that may start, without looking at most of the others.
 
-All jobs of the trace are in a fixed binary tree that keeps similar ones together. The *members* are the jobs that wait now, and each job has
-a fixed *position* in the queue's order. Each subtree stores the lowest position of its members, and the minimum of their *profiles*, the
+All jobs of the trace are in a fixed binary tree that keeps similar ones together. Each job has a fixed *position* in the queue's order, and
+the *members* are those that wait now. Each subtree stores the lowest position of its members, and the minimum of their *profiles*, the
 vectors by which a ``JobFilter`` checks them. For example, jobs with (8, 16) and (12, 4) of cpu and memory have the minimum (8, 4). If no
 node has that much free, a search skips both.
 
