@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.timeline cimport Track
+from kubesim._core.batch.track cimport Track
 
 
 cdef struct QuotaAccount:

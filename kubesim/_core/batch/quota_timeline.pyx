@@ -17,7 +17,7 @@ from libc.string cimport memcpy
 from kubesim._core.batch.jobs cimport unit_count
 from kubesim._core.batch.memory cimport zeroed
 from kubesim._core.batch.node_resources cimport add_scaled
-from kubesim._core.batch.timeline cimport add_change, change_amounts, change_time
+from kubesim._core.batch.track cimport add_change, change_amounts, change_time
 from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np

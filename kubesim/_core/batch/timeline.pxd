@@ -3,39 +3,16 @@
 # together, and ``earliest`` searches for their first possible start. ENDLESS is the time "never".
 # The suffix of an array's name gives its dimensions: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 cimport cython
-from libc.stdint cimport int32_t, int64_t
+from libc.stdint cimport int64_t
 
 from kubesim._core.batch.final_room cimport FinalRoom
 from kubesim._core.batch.heap cimport Item
 from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest, emptiness
-
-
-cdef struct Track:  # the expected changes of one node's free resources
-    int64_t *changes    # sorted by time; each entry is a time, followed by the C amounts that become free then
-    Py_ssize_t count, capacity  # the number of entries in ``changes``: used and allocated
-    Py_ssize_t last_index       # of the entry that was last added to; only a hint
-    int64_t first_ns    # the start of its first reservation, or ENDLESS
-    int64_t last_ns     # the start of its last reservation, or 0
-    int64_t emptiness   # a cache for ``emptiness_of``; positive if it is out of date
-    bint is_changed     # it is in the linked list that begins at ``Timeline.changed_row``
-    int32_t next_changed_row
-    Py_ssize_t cursor   # the changes before this index are summed in ``search_free_NC``; see track_cursor.pxi
-    # The state of the search in ``earliest``, which tries later and later start times:
-    int64_t pod_count   # an upper bound of the number of Pods that fit from the start time being tried
-    int64_t checked_ns  # the start time for which ``pod_count`` is exact
+from kubesim._core.batch.track cimport Track
 
 
 cdef struct Booking:  # the part of a reservation on one node; in ``Timeline.booked``, the reserved amounts follow it
     int64_t row, start_ns, end_ns
-
-
-# ``Track.changes`` is a flat array in which each change has 1 + ``width`` integers: its time, and the amounts that become free then.
-cdef inline int64_t change_time(const Track *track, Py_ssize_t index, Py_ssize_t width) noexcept:
-    return track.changes[index * (width + 1)]
-
-
-cdef inline int64_t *change_amounts(const Track *track, Py_ssize_t index, Py_ssize_t width) noexcept:
-    return track.changes + index * (width + 1) + 1
 
 
 cdef inline int64_t *booked_amounts(Booking *booking) noexcept:
@@ -43,7 +20,6 @@ cdef inline int64_t *booked_amounts(Booking *booking) noexcept:
 
 
 cdef list booked_rows(Timeline timeline, int64_t *bookings, Py_ssize_t booking_count)
-cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_t sign, Py_ssize_t width) except -1
 
 
 @cython.final
