@@ -94,6 +94,8 @@ class PodGarbageCollector(ControllerBase):
         if task == "node" and (view.get("nodes", name) is not None or not list(view.derived(PodsByNode).on(name))):
             self._missing_since_ns.pop(name, None)
             return DONE
+        if task == "pod" and view.get("pods", name) is None:  # a forced deletion shows it as terminating first
+            return DONE
         wait_ns = -now_ns % PERIOD_NS  # until the next tick
         if task == "node":
             wait_ns = self._missing_since_ns.setdefault(name, now_ns + wait_ns) + QUARANTINE_NS - now_ns

@@ -229,3 +229,9 @@ def test_cancel_checks_its_number_and_its_caller():
         run.advance()
     with pytest.raises(RuntimeError, match="decisions=None"):
         SteppedReplay([job(0, 10)], POOL).cancel(0)
+
+
+def test_a_run_with_an_endless_job_ends_with_the_last_cancellation(replay):
+    """A cluster's Pod garbage collector must not wait for its next round, since the cancelled Pod is gone."""
+    jobs = [{"arrival": 0, "duration": None, "cpu": 8}, {"arrival": 1, "duration": 50, "cpu": 8, "cancel_after": 4}]
+    assert replay(jobs).metrics["duration_seconds"] == 5

@@ -51,10 +51,8 @@ def check_loops(seed):
 
 
 def check_modes(seed):
-    """The run has a length. Otherwise a cluster with a job that never ends goes on to the next round of its Pod garbage collector."""
     scene = draw_scene(seed)
-    options = {"until": 3000} | scene.options
-    direct, cluster = (kubesim.replay(scene.jobs, scene.nodes, mode=mode, **options) for mode in ("direct", "cluster"))
+    direct, cluster = (kubesim.replay(scene.jobs, scene.nodes, mode=mode, **scene.options) for mode in ("direct", "cluster"))
     assert_equal_results(direct, cluster)
 
 
