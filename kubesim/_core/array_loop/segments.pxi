@@ -45,15 +45,12 @@ cdef int count_room(Placer placer, const Shape *shape, const Topology *topology,
 
 cdef void select_domain(Placer placer, const Topology *topology, Py_ssize_t number) noexcept nogil:
     """Set ``domain_B`` to those of ``fitting_B`` that are in a domain."""
-    cdef Py_ssize_t block, row
-    cdef uint64_t rows
+    cdef RowList nodes = rows_in(placer.domains, topology, number)
+    cdef Py_ssize_t row
     clear_rows(placer.domain_B, placer.nodes.block_count)
-    for block in range(placer.nodes.block_count):
-        rows = placer.fitting_B[block]
-        while rows:
-            row = take_row(&rows, block)
-            if topology.domain_N[row] == number:
-                add_row(placer.domain_B, row)
+    for row in nodes.rows[: nodes.count]:
+        if has_row(placer.fitting_B, row):
+            add_row(placer.domain_B, row)
 
 
 cdef Py_ssize_t row_in_domain(Placer placer, const Shape *shape, bint has_limits) except -2 nogil:

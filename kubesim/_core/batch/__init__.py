@@ -26,9 +26,9 @@ For backfilling, a ``Forecast`` predicts what will be free. EASY books one reser
 first job (owner_heads.pyx). conservative.pyx keeps a reservation for each unit. ``NodeModel`` counts slots while the jobs are alike,
 and ``FinalRoom`` tells which units can never start.
 
-Indexes spare a decision most nodes: ``TimelineSearch`` stands in for the searches of ``Timeline``, and ``SparsePlan`` for ``Plan``.
-``LastingMisfits`` spares that plan most waiting jobs. They serve both loops of a replay. The *plain search* without them is their reference
-in tests/property/studies/test_queue_indexes.py.
+Indexes spare a decision most nodes: ``TimelineSearch`` and ``DomainSearch`` stand in for the searches of ``Timeline``, and ``SparsePlan``
+for ``Plan``. ``LastingMisfits`` spares that plan most waiting jobs. They serve both loops of a replay. The *plain search* without them is
+their reference in tests/property/studies/test_queue_indexes.py and tests/property/queues/test_topologies.py.
 
 ``kubesim.studies.replay.batch`` builds its inputs. The reference implementation is tests/studies/textbook.py, and
 tests/property/test_queue_guarantees.py checks what the queues promise.

@@ -6,13 +6,16 @@ domain. The *room* of a domain is the number of the job's Pods that fit there. T
 For example, three racks have room for 5, 9 and 3 Pods. With segments of 4 they hold 1 + 2 + 0 segments, and so a job of 12 Pods. A job
 of 8 puts its first segment into the first rack, which has the least room that holds it, and its second into the next.
 
-The reference is the plugin in scheduler/runtime/gang_topology.py. Array suffixes: J jobs, N nodes, L the labels that topologies name.
+The reference is the plugin in scheduler/runtime/gang_topology.py. Array suffixes: J jobs, N nodes, L the labels that topologies name,
+D domains.
 """
 
 cimport cython
 from cpython.mem cimport PyMem_Free
 
 from kubesim._core.batch.memory cimport reallocate
+
+import numpy as np
 
 
 @cython.final
@@ -21,13 +24,15 @@ cdef class Domains:
 
     Args:
         label_J: The index of the label that each job's topology names, or -1 if it has none.
-        segment_size_J: The number of Pods in each of its segments.
+        segment_size_J: The number of Pods in each of its segments, unless the job is smaller.
+        size_J: The number of its Pods.
         domain_LN: See ``set_nodes``.
     """
 
-    def __init__(self, label_J, segment_size_J, domain_LN):
+    def __init__(self, label_J, segment_size_J, size_J, domain_LN):
         self.label_J = label_J
         self.segment_size_J = segment_size_J
+        self.size_J = size_J
         self.set_nodes(domain_LN)
 
     def __dealloc__(self):
@@ -37,14 +42,20 @@ cdef class Domains:
     def set_nodes(self, domain_LN):
         """Take the domain of each node. Those of one label are numbered from 0, in the order of their first nodes."""
         self.domain_LN = domain_LN
+        self.count_L = domain_LN.max(axis=1) + 1
         self.count = domain_LN.max() + 1
+        self.rows_LN = np.ascontiguousarray(domain_LN.argsort(axis=1, kind="stable"), np.int32)
+        self.first_LD = np.array([np.bincount(domain_N + 1, minlength=self.count + 1).cumsum() for domain_N in domain_LN], np.int64)
+        self.version_LD = np.ones((len(domain_LN), self.count), np.int64)
+        self.layout_version += 1
         self.items = <Domain *> reallocate(self.items, self.count * sizeof(Domain))
         self.chosen = <int32_t *> reallocate(self.chosen, self.count * sizeof(int32_t))
 
-    cdef bint choose(self, int64_t segment_size, int64_t pod_count) noexcept nogil:
-        """Give each segment in turn the domain with the least room that holds it. Return False if some segment finds none.
+    cdef Py_ssize_t choose(self, int64_t segment_size, int64_t pod_count) noexcept nogil:
+        """Give each segment in turn the domain with the least room that holds it. Return the length of ``chosen``.
 
-        A domain that has taken a segment has even less room, so it takes the next ones too until it is full.
+        That is 0 if some segment finds no domain. One that has taken a segment has even less room, so it takes the next ones too until it
+        is full.
         """
         cdef Py_ssize_t number, best_number = 0, rank = 0
         cdef Domain *domain
@@ -57,10 +68,10 @@ cdef class Domains:
                     best = domain
                     best_number = number
             if best == NULL:
-                return False
+                return 0
             best.pod_count = min(best.room // segment_size * segment_size, pod_count)
             best.rank = rank
             self.chosen[rank] = best_number
             rank += 1
             pod_count -= best.pod_count
-        return True
+        return rank

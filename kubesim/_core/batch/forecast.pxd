@@ -3,6 +3,7 @@
 cimport cython
 from libc.stdint cimport int64_t
 
+from kubesim._core.batch.domain_search cimport DomainSearch
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest
 from kubesim._core.batch.quota_timeline cimport QuotaTimeline
@@ -19,6 +20,7 @@ cdef class Forecast:
     cdef FitTest fit
     cdef Timeline timeline
     cdef TimelineSearch search   # None without shortcuts
+    cdef DomainSearch domain_search  # likewise, and unless some job has a topology
     cdef QuotaTimeline quotas    # None without quotas
     cdef int64_t origin_ns       # the kernel's time at the timeline's time 0
     cdef int64_t interval_ns     # every expected end is rounded up to a multiple of this, unless it is 0

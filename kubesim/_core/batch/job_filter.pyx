@@ -16,7 +16,7 @@ from libc.stdint cimport INT64_MAX
 from libc.string cimport memcpy
 
 from kubesim._core.batch.final_room cimport room_version
-from kubesim._core.batch.domains cimport Topology
+from kubesim._core.batch.domains cimport no_topology
 from kubesim._core.batch.memory cimport reallocate, zeroed
 from kubesim._core.batch.node_resources cimport UnitRequest, partition_of
 from kubesim._core.batch.partitions cimport Partition
@@ -27,6 +27,7 @@ import numpy as np
 
 cdef enum:
     ROWS_PER_QUESTION = 8  # summarising this many nodes costs about as much as asking all nodes about one Pod
+    ROWS_PER_JOB = 2       # summarising this many costs about as much as testing one job by its domains
     ASKED_ROWS_MIN = 16    # a smaller partition is always summarised
 
 
@@ -95,7 +96,7 @@ cdef class JobFilter:
         self.until_reservation_ns = self.timeline.first_ns - self.timeline.now_ns if has_reservation else INT64_MAX
         self.unreserved_version += 1
         self.asked_count = 0
-        self.checks_resources = True
+        self.checks_resources = not goes_by_domains(self) or self.resources.jobs.queued_count * ROWS_PER_JOB > self.resources.row_count
 
     cdef void shorten(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
         """Lower the run time in a job's size, which must not exceed that of any of its units. Call ``Order.update`` afterwards."""
@@ -144,6 +145,11 @@ cdef class JobFilter:
         return self.check_profile(self.profile_of(job), owner, partition)
 
 
+cdef inline bint goes_by_domains(JobFilter self) noexcept:
+    """Return whether the strategy may test jobs by the cached room of each domain. That is faster than a pass over the nodes, and exact."""
+    return self.resources.rooms is not None and self.resources.is_indexed
+
+
 cdef inline bint lacks_quota(JobFilter self, const int64_t *profile, Py_ssize_t owner) except -1:
     cdef const int64_t *demand_K = profile + self.size_width
     if not self.quota.covers(demand_K, owner, self.may_borrow):
@@ -183,7 +189,7 @@ cdef bint fits_finally(JobFilter self, const int64_t *size, Py_ssize_t partition
 
 cdef inline bint prefers_nodes(JobFilter self, const int64_t *size, Py_ssize_t partition) noexcept:
     """Return whether it is too early for a new summary. A short queue asks only a few questions before the nodes change again."""
-    if not self.resources.is_indexed:
+    if not self.resources.is_indexed or goes_by_domains(self):
         return False
     cdef int64_t question_count = self.asked_count + size[<int> POD_COUNT]
     return ASKED_ROWS_MIN + question_count * ROWS_PER_QUESTION <= self.resources.partitions.items[partition].row_count
@@ -216,7 +222,7 @@ cdef inline int64_t count_on(JobFilter self, Py_ssize_t row, const UnitRequest *
 
 
 cdef inline UnitRequest request_of(const int64_t *size, const Partition *nodes) noexcept:
-    return UnitRequest(size + <int> REQUESTS, nodes, NULL, size[<int> GPU_MILLI], size[<int> POD_COUNT], Topology(NULL, 0))
+    return UnitRequest(size + <int> REQUESTS, nodes, NULL, size[<int> GPU_MILLI], size[<int> POD_COUNT], no_topology())
 
 
 cdef int read_unreserved(JobFilter self, Py_ssize_t partition) except -1:
@@ -236,7 +242,7 @@ cdef int read_unreserved(JobFilter self, Py_ssize_t partition) except -1:
 
 cdef inline bint fits_node_by_node(JobFilter self, const int64_t *size, const Summary *summary, const int64_t *free_NC) noexcept:
     """Test what a summary cannot show: whether the free amounts are too scattered over the nodes for a gang, or over a node's GPUs."""
-    if (size[<int> POD_COUNT] == 1 or self.resources.has_one_node) and not size[<int> GPU_MILLI]:
+    if (size[<int> POD_COUNT] == 1 or self.resources.has_one_node or goes_by_domains(self)) and not size[<int> GPU_MILLI]:
         return True
     cdef Partition usable
     usable.rows = summary.usable_rows

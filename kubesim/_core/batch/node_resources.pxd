@@ -5,6 +5,7 @@ cimport cython
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t
 from libc.string cimport memcmp
 
+from kubesim._core.batch.domain_rooms cimport DomainRoom, DomainRooms, PodKind
 from kubesim._core.batch.domains cimport Domains, Topology, add_room, clear_room
 from kubesim._core.batch.fronts cimport Front
 from kubesim._core.batch.jobs cimport Jobs
@@ -41,6 +42,7 @@ cdef struct ShortcutCounts:  # how often each shortcut was taken, so that a test
     int64_t lasting_misfits, revived_misfits, searched_gains, unread_nodes
     int64_t rebuilt_trees, set_back_residents, near_misfits, planned_siblings, packed_gangs
     int64_t unmoved_reservations, cached_refusals, forgotten_gains
+    int64_t counted_domains, searched_domains, confirmed_domains, refused_by_preview
 
 
 @cython.final
@@ -81,6 +83,7 @@ cdef class NodeResources:
     cdef SlotGroup *groups                # if so: each has ``1 << group_bits`` slots
     cdef int group_bits
     cdef int64_t *group_points            # the memory of their fronts, after one point of scratch space
+    cdef DomainRooms rooms                # None unless some job has a topology
     cdef int64_t work_allowance
     cdef readonly ShortcutCounts shortcuts
 
@@ -88,11 +91,12 @@ cdef class NodeResources:
     cdef UnitRequest request_like(self, Py_ssize_t unit, Py_ssize_t pod) noexcept
     cdef UnitRequest minimum_request(self, Py_ssize_t unit) noexcept
     cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept
+    cdef int64_t count_in_domain(self, const UnitRequest *request, Py_ssize_t domain) noexcept
     cdef void copy_request(self, Py_ssize_t source, Py_ssize_t pod) noexcept
     cdef bint fits(self, const int64_t *amounts_NC, const UnitRequest *request) noexcept
     cdef Py_ssize_t next_with_room(self, const UnitRequest *request, Py_ssize_t position) noexcept
-    cdef bint fits_now(self, const UnitRequest *request) noexcept
-    cdef bint fits_free(self, Py_ssize_t unit, const UnitRequest *lower) noexcept
+    cdef bint fits_now(self, const UnitRequest *request) except -1
+    cdef bint fits_free(self, Py_ssize_t unit, const UnitRequest *lower) except -1
     cdef list pack(self, const int64_t *room_NC, Py_ssize_t unit, const UnitRequest *lower, bint prefers_full=*)
     cdef bint fits_after_preemption(self, Py_ssize_t unit, const UnitRequest *lower, int64_t priority) except -1
     cdef const int64_t *usage_of(self, Py_ssize_t pod) except NULL
@@ -125,6 +129,29 @@ cdef inline bint is_unequal(NodeResources resources, Py_ssize_t unit, const Unit
 
 cdef inline bint has_topology(const UnitRequest *request) noexcept:
     return request.topology.domain_N != NULL
+
+
+cdef inline bint has_cached_rooms(NodeResources resources, const UnitRequest *request) noexcept:
+    """Return whether a request has a topology, and ``cached_rooms`` serves it.
+
+    The cache knows a set of nodes by its address, which does not last for a narrowed set. And a stale model may lack a node.
+    """
+    if not has_topology(request) or not resources.is_indexed or resources.narrowed is not None:
+        return False
+    return resources.row_count == resources.domains.domain_LN.shape[1]
+
+
+cdef inline DomainRoom *cached_rooms(NodeResources resources, const UnitRequest *request) except NULL:
+    return resources.rooms.of_kind(PodKind(request.amounts, request.gpu_milli, request.allowed_N, request.topology.label))
+
+
+cdef inline int64_t free_room(NodeResources resources, const UnitRequest *request, DomainRoom *room_D, Py_ssize_t domain) noexcept:
+    """Return how many of the requested Pods fit in a domain now. ``room_D`` is the result of ``cached_rooms``."""
+    cdef int64_t version = resources.domains.version_LD[request.topology.label, domain]
+    if room_D[domain].free_version != version:
+        room_D[domain].free_version = version
+        room_D[domain].free_count = resources.count_in_domain(request, domain)
+    return room_D[domain].free_count
 
 
 cdef inline void begin_total(NodeResources resources, const UnitRequest *request) noexcept:

@@ -17,7 +17,9 @@ from cpython.mem cimport PyMem_Free
 from libc.stdint cimport INT64_MAX
 from libc.string cimport memcpy
 
-from kubesim._core.batch.domains cimport Domain, add_room, clear_room, topology_of
+from kubesim._core.batch.domains cimport (
+    Domain, RowList, add_room, clear_room, in_segments, no_topology, note_node_change, rows_in, topology_of,
+)
 from kubesim._core.batch.fronts cimport POINTS_MAX, add_point, is_within, is_within_front
 from kubesim._core.batch.jobs cimport size_of
 from kubesim._core.batch.memory cimport reallocate
@@ -88,6 +90,8 @@ cdef class NodeResources:
             pod = self.placed[position]
             add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
         self.layout_version += 1
+        if self.rooms is not None:
+            self.domains.layout_version += 1
         return reset_bounds(self)
 
     def allow_shortcuts(self, Py_ssize_t indexed_nodes_min, int64_t work_allowance, int group_bits):
@@ -102,6 +106,8 @@ cdef class NodeResources:
         self.indexed_nodes_min = indexed_nodes_min
         self.work_allowance = work_allowance * self.row_count
         self.group_bits = group_bits
+        if self.domains is not None:
+            self.rooms = DomainRooms(self.domains, self.resource_count)
         reset_bounds(self)
 
     cdef bint is_closed(self, Py_ssize_t row) noexcept:
@@ -127,7 +133,7 @@ cdef class NodeResources:
         cdef const uint8_t *allowed_N = &self.allowed_MN[self.mask_J[job], 0]
         if self.narrowed is not None and not self.is_pooled:
             allowed_N = narrowed_nodes(self, job)
-        cdef Topology topology = Topology(NULL, 0)
+        cdef Topology topology = no_topology()
         if self.domains is not None and not self.has_one_node:
             topology = topology_of(self.domains, job)
         return UnitRequest(&self.request_PR[pod, 0], partition, allowed_N, gpu_milli, size_of(self.jobs, unit), topology)
@@ -154,6 +160,18 @@ cdef class NodeResources:
         for column in range(self.resource_count, self.width):
             free_shares += quotient(max(free_C[column], 0), milli_per_gpu)
         return min(pod_count, quotient(free_shares, gpus_per_pod))
+
+    cdef int64_t count_in_domain(self, const UnitRequest *request, Py_ssize_t domain) noexcept:
+        """Return how many of the requested Pods fit in what is free in a domain, even beyond ``request.count``."""
+        cdef UnitRequest unbounded = without_count(request)
+        cdef RowList nodes = rows_in(self.domains, &request.topology, domain)
+        cdef Py_ssize_t row
+        cdef int64_t total = 0
+        self.shortcuts.counted_domains += 1
+        for row in nodes.rows[: nodes.count]:
+            if has_amounts(&self.free_NC[row, 0], request.amounts, self.resource_count) and request.allowed_N[row]:
+                total += self.count_on_node(&self.free_NC[row, 0], &unbounded)
+        return total
 
     cdef void copy_request(self, Py_ssize_t source, Py_ssize_t pod) noexcept:
         """Give a Pod the requests of the Pod ``source``."""
@@ -189,7 +207,7 @@ cdef class NodeResources:
             slot = search_slots(self, request.amounts, start, end)
         return slot - first_slot if slot >= 0 else -1
 
-    cdef bint fits_now(self, const UnitRequest *request) noexcept:
+    cdef bint fits_now(self, const UnitRequest *request) except -1:
         """Return whether all requested Pods fit in what is free."""
         cdef Py_ssize_t row, position = -1
         cdef int64_t total = 0
@@ -205,7 +223,7 @@ cdef class NodeResources:
                     return True
         return False
 
-    cdef bint fits_free(self, Py_ssize_t unit, const UnitRequest *lower) noexcept:
+    cdef bint fits_free(self, Py_ssize_t unit, const UnitRequest *lower) except -1:
         """Return whether ``lower``, the ``minimum_request`` of a unit, fits in what is free.
 
         The head of a queue is asked about in each decision. So a failure is kept until a Pod ends and leaves room for one of the unit's.
@@ -440,6 +458,8 @@ cdef inline int64_t *most_free_in(NodeResources self, Py_ssize_t block) noexcept
 cdef inline void forget_bounds(NodeResources self, Py_ssize_t row, bint is_gain) noexcept:
     cdef Py_ssize_t position, slot, resource
     cdef int64_t *most_R
+    if self.rooms is not None:
+        note_node_change(self.domains, row)
     if self.is_indexed:
         for position in range(self.partitions.start_N[row], self.partitions.start_N[row + 1]):
             slot = self.partitions.slots_by_row[position]

@@ -7,26 +7,27 @@ cdef bint fits_in_domains(NodeResources resources, const int64_t *amounts_NC, co
     cdef int64_t total = 0
     clear_room(resources.domains)
     for row in request.partition.rows[: request.partition.row_count]:
-        total += count_in_domain(resources, row, amounts_NC + row * resources.width, request)
+        total += add_node_room(resources, row, amounts_NC + row * resources.width, request)
         if total >= request.count:
             return True
     return False
 
 
-cdef bint fits_in_domains_now(NodeResources resources, const UnitRequest *request) noexcept:
-    """Do ``NodeResources.fits_now`` with the index of the nodes."""
-    cdef Py_ssize_t row, position = -1
+cdef bint fits_in_domains_now(NodeResources resources, const UnitRequest *request) except -1:
+    """Do ``NodeResources.fits_now``."""
+    if not has_cached_rooms(resources, request):
+        return fits_in_domains(resources, &resources.free_NC[0, 0], request)
+    cdef DomainRoom *room_D = cached_rooms(resources, request)
+    cdef Py_ssize_t domain
     cdef int64_t total = 0
-    clear_room(resources.domains)
-    while (position := resources.next_with_room(request, position + 1)) >= 0:
-        row = request.partition.rows[position]
-        total += count_in_domain(resources, row, &resources.free_NC[row, 0], request)
+    for domain in range(resources.domains.count_L[request.topology.label]):
+        total += in_segments(&request.topology, free_room(resources, request, room_D, domain))
         if total >= request.count:
             return True
     return False
 
 
-cdef inline int64_t count_in_domain(NodeResources resources, Py_ssize_t row, const int64_t *free_C, const UnitRequest *request) noexcept:
+cdef inline int64_t add_node_room(NodeResources resources, Py_ssize_t row, const int64_t *free_C, const UnitRequest *request) noexcept:
     """Add the room on a node to its domain. Return how many more Pods then fit in whole segments."""
     cdef int64_t count = resources.count_on_node(free_C, request) if request.allowed_N[row] else 0
     return add_room(resources.domains, &request.topology, row, count) if count else 0
@@ -41,7 +42,7 @@ cdef list pack_segments(NodeResources resources, const UnitRequest *request, con
     cdef Domain *domain
     clear_room(domains)
     for row in request.partition.rows[: request.partition.row_count]:
-        count_in_domain(resources, row, room_NC + row * resources.width, &unbounded)
+        add_node_room(resources, row, room_NC + row * resources.width, &unbounded)
     if not domains.choose(request.topology.segment_size, request.count):
         return []
 

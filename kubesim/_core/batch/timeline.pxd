@@ -53,11 +53,14 @@ cdef class Timeline:
     cdef const int64_t *room_during(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept
     cdef int64_t next_change(self, const UnitRequest *request, int64_t after_ns) noexcept
     cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns, int64_t before_ns) noexcept
+    cdef int64_t count_from(self, Py_ssize_t row, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept
     cdef int64_t earliest_on(
         self, Py_ssize_t row, const UnitRequest *request, int64_t from_ns, int64_t length_ns, int64_t latest_ns
     ) noexcept
     cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1
+    cdef int reserve_in(self, Py_ssize_t domain, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1
     cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t start_ns, int64_t length_ns) except -1
+    cdef void keep_booked(self) noexcept
     cdef int hold(self, Booking *booking, int64_t sign) except -1
 
 

@@ -19,7 +19,7 @@ cimport cython
 from cpython.mem cimport PyMem_Free
 from libc.string cimport memcpy, memset
 
-from kubesim._core.batch.domains cimport Domain, Domains, clear_room
+from kubesim._core.batch.domains cimport Domains, RowList, clear_room, note_node_change, rows_in
 from kubesim._core.batch.heap cimport heapify, pop, sift_down
 from kubesim._core.batch.memory cimport reallocate
 from kubesim._core.batch.node_resources cimport (
@@ -123,6 +123,7 @@ cdef class Timeline:
         if end_ns != self.end_ns_P[pod]:
             self.remove_pod(pod)
             self.add_pod(pod, end_ns)
+            note_lasting_change(self, self.resources.row_P[pod])
         return 0
 
     cdef int clear(self, int64_t now_ns) except -1:
@@ -133,7 +134,7 @@ cdef class Timeline:
             self.booked_count -= 1
             booking = <Booking *> &self.booked[self.booked_count, 0]
             track = &self.tracks[booking.row]
-            self.hold(booking, sign=-1)
+            change_booking(self, booking, sign=-1)
             track.first_ns = ENDLESS
             track.last_ns = 0
         self.now_ns = now_ns
@@ -245,6 +246,10 @@ cdef class Timeline:
                 sift_down(self.heap, heap_size, 0)
         return ENDLESS
 
+    cdef int64_t count_from(self, Py_ssize_t row, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
+        """Set a track's ``pod_count`` for one start, and return the next start from which more Pods may fit."""
+        return update_pod_count(self, row, request, start_ns, length_ns)
+
     cdef int64_t earliest_on(
         self, Py_ssize_t row, const UnitRequest *request, int64_t from_ns, int64_t length_ns, int64_t latest_ns
     ) noexcept:
@@ -260,7 +265,6 @@ cdef class Timeline:
     cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1:
         """Reserve what ``earliest`` has just found. Prefer the nodes with the least free now, which are of least use to other jobs."""
         cdef Py_ssize_t position, row, heap_size = 0
-        cdef int64_t pod_count, unreserved_count = request.count
         if has_topology(request):
             return reserve_segments(self, request, start_ns, length_ns)
         for position in range(request.partition.row_count):
@@ -268,14 +272,17 @@ cdef class Timeline:
             if self.tracks[row].pod_count:
                 self.heap[heap_size] = Item(emptiness_of(self, row), row)
                 heap_size += 1
-        heapify(self.heap, heap_size)
-        while unreserved_count:
-            row = pop(self.heap, heap_size).value
-            heap_size -= 1
-            pod_count = min(self.tracks[row].pod_count, unreserved_count)
-            self.book(row, request, pod_count, start_ns, length_ns)
-            unreserved_count -= pod_count
-        return 0
+        return book_fullest(self, heap_size, request, request.count, start_ns, length_ns)
+
+    cdef int reserve_in(self, Py_ssize_t domain, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1:
+        """Reserve the Pods that ``Domains.choose`` has given a domain. Its nodes must have their ``pod_count`` for that start."""
+        cdef RowList nodes = rows_in(self.resources.domains, &request.topology, domain)
+        cdef Py_ssize_t row, heap_size = 0
+        for row in nodes.rows[: nodes.count]:
+            if row < self.row_count and request.allowed_N[row] and self.tracks[row].pod_count:
+                self.heap[heap_size] = Item(emptiness_of(self, row), row)
+                heap_size += 1
+        return book_fullest(self, heap_size, request, self.resources.domains.items[domain].pod_count, start_ns, length_ns)
 
     cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t start_ns, int64_t length_ns) except -1:
         """Reserve the resources of ``pod_count`` requested Pods on one node."""
@@ -287,46 +294,66 @@ cdef class Timeline:
         booking[0] = Booking(row, start_ns, end_ns)
         fill_amounts(self, booking, request, pod_count)
         self.first_ns = min(self.first_ns, start_ns)
-        return self.hold(booking, sign=1)
+        return change_booking(self, booking, sign=1)
+
+    cdef void keep_booked(self) noexcept:
+        """Let the bookings in ``booked``, of which the caller has made a copy, outlast ``clear``."""
+        cdef Py_ssize_t index
+        for index in range(self.booked_count):
+            note_lasting_change(self, (<Booking *> &self.booked[index, 0]).row)
+        self.kept_count += self.booked_count
+        self.booked_count = 0
 
     cdef int hold(self, Booking *booking, int64_t sign) except -1:
-        """Take the room of a booking from its node, or with a ``sign`` of -1 give it back."""
-        cdef Track *track = &self.tracks[booking.row]
-        track.first_ns = min(track.first_ns, booking.start_ns)
-        track.last_ns = max(track.last_ns, booking.start_ns)
-        change_node(self, booking.row, booking.start_ns, booked_amounts(booking), -sign)
-        return change_node(self, booking.row, booking.end_ns, booked_amounts(booking), sign)
+        """Take the room of a kept booking from its node, or with a ``sign`` of -1 give it back."""
+        note_lasting_change(self, booking.row)
+        return change_booking(self, booking, sign)
+
+
+cdef inline void note_lasting_change(Timeline timeline, Py_ssize_t row) noexcept:
+    """Report a change of a track that outlasts ``clear``. ``NodeResources`` reports the Pods that come and go."""
+    if timeline.resources.rooms is not None:
+        note_node_change(timeline.resources.domains, row)
+
+
+cdef inline int change_booking(Timeline timeline, Booking *booking, int64_t sign) except -1:
+    cdef Track *track = &timeline.tracks[booking.row]
+    track.first_ns = min(track.first_ns, booking.start_ns)
+    track.last_ns = max(track.last_ns, booking.start_ns)
+    change_node(timeline, booking.row, booking.start_ns, booked_amounts(booking), -sign)
+    return change_node(timeline, booking.row, booking.end_ns, booked_amounts(booking), sign)
+
+
+cdef int book_fullest(
+    Timeline timeline, Py_ssize_t heap_size, const UnitRequest *request, int64_t unreserved_count, int64_t start_ns, int64_t length_ns
+) except -1:
+    """Book so many Pods on the first of the nodes that ``heap`` lists, each with its emptiness."""
+    cdef Py_ssize_t row
+    cdef int64_t pod_count
+    heapify(timeline.heap, heap_size)
+    while unreserved_count:
+        row = pop(timeline.heap, heap_size).value
+        heap_size -= 1
+        pod_count = min(timeline.tracks[row].pod_count, unreserved_count)
+        timeline.book(row, request, pod_count, start_ns, length_ns)
+        unreserved_count -= pod_count
+    return 0
 
 
 cdef int reserve_segments(Timeline timeline, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1:
     """Do ``Timeline.reserve`` for a job with a topology. The bookings are in the order of its segments."""
     cdef Domains domains = timeline.resources.domains
     cdef UnitRequest unbounded = without_count(request)
-    cdef Py_ssize_t row, heap_size = 0
-    cdef int64_t pod_count, unreserved_count = request.count
-    cdef Domain *domain
+    cdef Py_ssize_t row, domain
+    cdef int64_t pod_count
     clear_room(domains)
     for row in request.partition.rows[: request.partition.row_count]:
         pod_count = timeline.tracks[row].pod_count
         if pod_count == request.count:  # more may fit
             pod_count = timeline.resources.count_on_node(min_free_during(timeline, row, start_ns, start_ns + length_ns), &unbounded)
         domains.items[request.topology.domain_N[row]].room += pod_count
-    domains.choose(request.topology.segment_size, request.count)
-
-    for row in request.partition.rows[: request.partition.row_count]:
-        domain = &domains.items[request.topology.domain_N[row]]
-        if domain.pod_count and timeline.tracks[row].pod_count:
-            timeline.heap[heap_size] = Item((domain.rank << 32) + emptiness_of(timeline, row), row)
-            heap_size += 1
-    heapify(timeline.heap, heap_size)
-    while unreserved_count:
-        row = pop(timeline.heap, heap_size).value
-        heap_size -= 1
-        domain = &domains.items[request.topology.domain_N[row]]
-        if pod_count := min(timeline.tracks[row].pod_count, domain.pod_count):
-            timeline.book(row, request, pod_count, start_ns, length_ns)
-            domain.pod_count -= pod_count
-            unreserved_count -= pod_count
+    for domain in domains.chosen[: domains.choose(request.topology.segment_size, request.count)]:
+        timeline.reserve_in(domain, request, start_ns, length_ns)
     return 0
 
 

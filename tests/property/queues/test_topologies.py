@@ -12,6 +12,7 @@ import pytest
 import kubesim
 from tests.property.queues.scenes import QUEUES, emptiest
 from tests.property.seeded import for_seeds
+from tests.property.studies import replay_cases
 from tests.property.studies.replay_cases import Case
 from tests.studies.modes import assert_equal_tables, general_loop, plain_search, queue_shortcuts
 
@@ -74,6 +75,46 @@ def test_segments_stay_in_their_domains_on_each_route(seed):
     check_segments(case, expected)
     with queue_shortcuts(indexed_nodes_min=1):
         assert_equal_tables(replay(case), expected)
+
+
+def draw_backlog(seed):
+    """Return a case with a long queue, in which reservations overlap in the domains, and Pods of several sizes share the nodes."""
+    rng = Random(seed)
+    case = draw_case(seed)
+    scale = 4 if len(case.nodes) > 64 else 1
+    jobs = [_draw_job(rng, number, scale) for number in range(rng.choice([25, 50]))]
+    nodes = [node | {"gpu": 2} for node in case.nodes]
+    options = case.options | {"queue": rng.choice(["backfill", "conservative", case.options["queue"]])}
+    if rng.random() < 0.5:  # all jobs compete for the same domains
+        jobs = [job | {"topology": job["topology"].replace("row:", "rack:").removeprefix("row"), "node_selector": ""} for job in jobs]
+    if rng.random() < 0.2:
+        jobs = [job | {"gpu": rng.choice([0, 0.3, 0.5, 1])} for job in jobs]
+    if rng.random() < 0.3:
+        jobs = [job | {"cancel_after": rng.choice([None, None, 20, 100])} for job in jobs]
+    if rng.random() < 0.15:  # the speeds move the expected ends of the jobs without a time limit
+        jobs = [job | {"time_limit": None} for job in jobs]
+        options["speed"] = replay_cases.by_neighbours
+    return Case(jobs, nodes, options)
+
+
+def check_backlog(seed):
+    """Return the shortcuts that the queue has taken."""
+    case = draw_backlog(seed)
+    with plain_search():
+        expected = replay(case)
+    with queue_shortcuts(indexed_nodes_min=1) as counts:
+        assert_equal_tables(replay(case), expected)
+    return counts
+
+
+@for_seeds(10)
+def test_the_cached_rooms_change_no_result(seed):
+    check_backlog(seed)
+
+
+def test_the_cases_reach_the_cached_rooms():
+    counts = check_backlog(seed=0) + check_backlog(seed=5)
+    assert {"counted_domains", "searched_domains", "confirmed_domains", "refused_by_preview"} <= counts.keys()
 
 
 def test_many_cases_take_the_array_loop():

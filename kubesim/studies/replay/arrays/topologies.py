@@ -1,7 +1,7 @@
 """Decide whether the array loop covers a trace with the column ``topology``. _core/array_loop/segments.pxi places such jobs.
 
 The loop cannot say that a Pod waits for a domain. So it needs a batch queue that never gives up on a job, and thus creates no Pod
-that does not fit. The suffix of an array's name gives its dimensions: J jobs, N nodes, D domains; C the resources and the number of Pods.
+that does not fit. The suffix of an array's name gives its dimensions: J jobs, N nodes; C the resources and the number of Pods.
 """
 
 import numpy as np
@@ -12,6 +12,7 @@ from kubesim.scheduler import NodeTable, domain_numbers
 from kubesim.studies.replay.arrays.plan import TemplateInfo
 from kubesim.studies.replay.arrays.supported import Unsupported
 from kubesim.studies.replay.batch.capacity import pod_counts
+from kubesim.studies.replay.batch.domains import count_in_segments
 from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.workload.traces.topologies import JobTopologies
 from kubesim.workload.traces.trace import NEVER, Trace
@@ -46,8 +47,7 @@ def _all_fit_on_empty_nodes(plan: Plan, table: NodeTable, trace: Trace, topologi
     for job, request_R in zip(jobs[first_of_kinds], requests_JR[first_of_kinds]):
         info = TemplateInfo._make(np.asarray(plan.infos)[plan.info_T[trace.template_J[job]]].tolist())
         allowed_N = np.unpackbits(np.asarray(plan.allowed_MB)[info.mask].view(np.uint8), count=plan.row_count, bitorder="little")
-        room_D = np.bincount(domains[topologies.label_J[job]], pod_counts(size_NC, np.append(request_R, 1)) * allowed_N)
-        segment_size = topologies.segment_size_J[job]
-        if (room_D // segment_size).sum() * segment_size < trace.size_J[job]:
+        count_N = pod_counts(size_NC, np.append(request_R, 1)) * allowed_N
+        if count_in_segments(domains[topologies.label_J[job]], count_N, topologies.segment_size_J[job]) < trace.size_J[job]:
             return False
     return True

@@ -56,7 +56,7 @@ class NodeCapacity:
         self._allocatable_NR: Ints = np.zeros((0, 0), np.int64)
         self._log_position = -1  # how far ``refresh`` has read the table's log of changed nodes
         topologies = JobTopologies.of(player.trace)
-        self.domains = None if topologies is None else NodeDomains(topologies, self.table)
+        self.domains = None if topologies is None else NodeDomains(topologies.labels, player.trace, derived, self.table)
         self._read_or_restore(key=(resource_names, specs))
         self._next_spare_mask = len(specs)
         if player.trace.spare_mask_count:
