@@ -74,6 +74,8 @@ FEATURES = {
     "patience": lambda rng: {"cancel_after": rng.choice([0, 3, 7, 12.5, "20s"])},
     "extended": lambda rng: {"example.com/link": rng.randint(0, 1)},
 }
+NOT_BESIDE_TOPOLOGIES = ("priorities", "own priorities", "own shares", "shared GPUs", "endless")
+TOPOLOGIES = [("rack", 1), ("rack", 2), ("rack:2", 4), ("rack:1", 3), ("pool", 3), ("pool:2", 6), ("", 2)]  # each with a number of Pods
 REFUSED = [
     {"arrival": -1},
     {"cpu": "many"},
@@ -93,6 +95,10 @@ class Caller:
         self.are_alike = rng.random() < 0.2
         self.has_whole_times = rng.random() < 0.7
         pools = [{"count": rng.choice([1, 2, 3, 40]), "cpu": rng.choice([4, 8]), "labels": {"pool": pool}} for pool in "ab"]
+        self.has_topologies = QUEUES[seed % len(QUEUES)] != "kubernetes" and rng.random() < 0.25
+        if self.has_topologies:
+            self.features = [name for name in self.features if name not in NOT_BESIDE_TOPOLOGIES]
+            pools = [pool | {"count": rng.choice([4, 6, 30]), "rack_size": rng.choice([2, 3])} for pool in pools]
         self.nodes = [{**pool, "memory": "16Gi", "gpu": 2} for pool in pools]
         self.options = {"queue": QUEUES[seed % len(QUEUES)], "seed": seed}
         if rng.random() < 0.2:
@@ -115,6 +121,9 @@ class Caller:
         job = {"duration": self.draw_span(), "cpu": 2, "owner": rng.choice("abc")}
         if not self.are_alike:
             job |= {"cpu": rng.choice([0.3, 1, 2, 4]), "memory": rng.choice([2**30, 5 * 2**30, 1_234_567_891])}
+        if self.has_topologies and rng.random() < 0.3:  # no feature joins, since the nodes must be able to hold the job
+            topology, size = rng.choice(TOPOLOGIES)
+            return job | {"topology": topology, "instances": size, "gang": True}
         for name in self.features:
             if rng.random() < (0.04 if name in ("too large", "endless") else 0.25):
                 job |= FEATURES[name](rng)

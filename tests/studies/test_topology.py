@@ -158,11 +158,54 @@ def test_an_option_that_would_ignore_the_column_is_refused(options, name):
         kubesim.replay(PAIR, racks(a=2), **options)
 
 
-def test_submitted_jobs_cannot_have_the_column():
-    with pytest.raises(ValueError, match=r"submit.*topology"):
-        SteppedReplay([], racks(a=2), decisions=None).submit(duration=1, cpu=1, topology="rack")
-    with pytest.raises(ValueError, match=r"topology.*submit"):
-        SteppedReplay(PAIR, racks(a=2), decisions=None).advance()
+def submitted(given=(), queue="backfill"):
+    return SteppedReplay(list(given), racks(a=2, b=2), decisions=None, queue=queue)
+
+
+def test_a_submitted_gang_waits_for_room_in_one_rack():
+    run = submitted([gang("in-a", 0, 100, 1, node_selector="rack=a"), gang("in-b", 0, 300, 1, node_selector="rack=b")])
+    assert run.advance(5) == []
+    pair = run.submit(name="pair", duration=10, cpu=1, instances=2, gang=True, topology="rack")
+    while run.advance():
+        pass
+    assert run.job(pair)["started"] == 100
+    assert racks_of(run.results(), "pair") == "aa"
+
+
+@pytest.mark.parametrize(
+    ("columns", "problem"),
+    [
+        ({"gang": False}, "the 2 Pods start one by one"),
+        ({"instances": 3, "topology": "rack:2"}, "the 3 Pods make no whole segments"),
+        ({"instances": 3}, "the nodes cannot hold"),
+        ({"cpu": 2}, "the nodes cannot hold"),
+        ({"gpu": 1}, "the nodes cannot hold"),
+        ({"topology": "rakc"}, r"the nodes cannot hold \(rakc"),
+        ({"topology": "rack:0"}, "expected a label"),
+        ({"priority": 5}, "beside priorities"),
+        ({"duration": None}, "beside endless jobs"),
+    ],
+)
+def test_a_submitted_job_that_cannot_obey_the_column_leaves_the_run_unchanged(columns, problem):
+    run = submitted()
+    with pytest.raises(ValueError, match=f"topology.*{problem}"):
+        run.submit(**{"duration": 1, "cpu": 1, "instances": 2, "gang": True, "topology": "rack"} | columns)
+    assert run.submit(cpu=1, priority=5) == 0
+
+
+@pytest.mark.parametrize("columns", [{"priority": -5}, {"duration": None}, {"gpu": 0.5}])
+def test_a_run_with_a_topology_refuses_what_needs_the_general_loop(columns):
+    with pytest.raises(ValueError, match="a topology beside"):
+        submitted(PAIR).submit(**{"duration": 1, "cpu": 1} | columns)
+    with pytest.raises(ValueError, match="a topology beside"):
+        submitted([*PAIR, gang("other", 1, 1, 1) | columns]).advance()
+
+
+def test_a_run_that_takes_jobs_needs_a_queue_and_room_for_a_topology():
+    with pytest.raises(ValueError, match="a topology without a batch queue"):
+        submitted(queue="kubernetes").submit(duration=1, cpu=1, topology="rack")
+    with pytest.raises(ValueError, match="the nodes cannot hold"):
+        submitted([gang("large", 0, 1, 3, topology="rack")]).advance()
 
 
 def test_only_a_queue_that_suspends_makes_room_for_such_a_job():

@@ -311,7 +311,7 @@ cdef class OpenLoop:
             return NO_TIME
         return self.now_ns if self.is_held else self.next_ns(counts_background=False)
 
-    def job(self, number):
+    cdef dict job(self, number):
         """Return the state and the times of a job, as ``JobOutcomes`` would find them. Raises IndexError if there is no such job."""
         check_number(self, number)
         cdef Log log = self.loop.store.log

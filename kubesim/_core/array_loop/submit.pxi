@@ -96,13 +96,16 @@ cdef Py_ssize_t read_kind(OpenLoop run, const int64_t *job, dict columns) except
     """Return the number of a job's kind. ``columns`` are those that ``submit`` does not name."""
     cdef bint is_endless = job[<int> JOB_DURATION_NS] < 0
     cdef bint has_several_pods = job[<int> JOB_SIZE] > 1
-    key = (is_endless, has_several_pods, *columns.items(), *[type(value) for value in columns.values()])  # a table tells 1 from True
+    # Whether a job can obey its topology also depends on its size and its requests.
+    cdef tuple demand = (job[<int> JOB_SIZE], job[<int> JOB_CPU], job[<int> JOB_MEMORY]) if "topology" in columns else ()
+    # A table tells 1 from True, so the key has the types.
+    key = (is_endless, has_several_pods, demand, *columns.items(), *[type(value) for value in columns.values()])
     try:
         number = run.kind_numbers.get(key)
     except TypeError:  # a value such as a dict of labels cannot be hashed
-        return run.read_kind(is_endless, has_several_pods, columns)
+        return run.read_kind(is_endless, has_several_pods, demand, columns)
     if number is None:
-        number = run.kind_numbers[key] = run.read_kind(is_endless, has_several_pods, columns)
+        number = run.kind_numbers[key] = run.read_kind(is_endless, has_several_pods, demand, columns)
     return number
 
 
@@ -133,6 +136,15 @@ cdef inline int check_unused(ReplayCalls replay) except -1:
     if replay.caller != PyThreadState_Get():
         raise RuntimeError("another thread is using this replay; use it from one thread at a time")
     raise RuntimeError("the replay is running, so a function that it calls cannot change it; call reset, step, submit or advance outside")
+
+
+cdef inline int begin_reading(ReplayCalls replay) except -1:
+    """Keep other threads out until the caller has restored ``replay.caller``."""
+    if replay.caller != PyThreadState_Get():
+        check_unused(replay)
+    if replay.open_run is not None and replay.open_run.is_changing:
+        raise RuntimeError(INTERRUPTED)
+    replay.caller = PyThreadState_Get()
 
 
 cdef inline OpenLoop idle_run(ReplayCalls replay):
@@ -216,11 +228,7 @@ cdef class ReplayCalls:
     def _read(self, str method, *arguments):
         """Call a method of the run that only reads it. A function that the replay calls may do so too."""
         cdef PyThreadState *outer_caller = self.caller
-        if outer_caller != PyThreadState_Get():
-            check_unused(self)
-        if self.open_run is not None and self.open_run.is_changing:
-            raise RuntimeError(INTERRUPTED)
-        self.caller = PyThreadState_Get()
+        begin_reading(self)
         try:
             return getattr(self._run, method)(*arguments)
         finally:
@@ -304,6 +312,18 @@ cdef class ReplayCalls:
                 run.repeat_past()
         finally:
             self.caller = NULL
+
+    def job(self, number):
+        """Return the ``state`` of a submitted job, and its ``arrival``, ``started`` and ``ended``. Raises IndexError if it is unknown."""
+        if self.open_run is None:
+            raise RuntimeError("only a replay with decisions=None has job")
+        number = PyNumber_Index(number)
+        cdef PyThreadState *outer_caller = self.caller
+        begin_reading(self)
+        try:
+            return self.open_run.job(number)
+        finally:
+            self.caller = outer_caller
 
     def advance(self, until=None):
         """Run to the next instant at which jobs end, and return their numbers in ascending order. This needs ``decisions=None``.

@@ -5,7 +5,6 @@ It holds one run at a time: a ``DecisionRun``, or with ``decisions=None`` an ``O
 run, and builds the next. The compiled base class (_core/array_loop/submit.pxi) has the methods that are called for each job.
 """
 
-from operator import index
 from typing import Any, Literal, Self, SupportsIndex, Unpack, overload
 
 from kubesim._core.array_loop.loop import ReplayCalls
@@ -185,12 +184,6 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
             self._change(run.move_to_general_loop, run.player)
         run.note_shown_table()
         return run.player.engine.node_table()
-
-    def job(self, number: SupportsIndex) -> dict[str, Any]:
-        """Return the ``state`` of a submitted job, and its ``arrival``, ``started`` and ``ended``. Raises IndexError if it is unknown."""
-        if not self._takes_jobs:
-            raise RuntimeError("only a replay with decisions=None has job")
-        return self._read("job", index(number))
 
     def free(self, resource: str) -> Any:
         """Return what each node has free of a resource, as ``Decision.free`` does. This needs ``decisions=None``."""

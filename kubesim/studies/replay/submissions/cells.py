@@ -25,7 +25,7 @@ from kubesim.workload.traces.reading import read_trace
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX, to_nanoseconds
 from kubesim.workload.traces.trace import NEVER, Template, Trace
 
-KIND_COLUMNS = ("gpu", "gpu_model", "gang", "priority", "labels", "node_selector", "namespace")
+KIND_COLUMNS = ("gpu", "gpu_model", "gang", "priority", "labels", "node_selector", "namespace", "topology")
 COLUMNS = ("arrival", "duration", "cpu", "memory", "instances", "time_limit", "cancel_after", "owner", "name", *KIND_COLUMNS)
 SPAN_COLUMNS = ("duration", "time_limit", "cancel_after")
 CELLS_CACHED = 4096  # shrinks to 1
@@ -120,7 +120,7 @@ def _with_numbers(kind: Kind, numbers: dict[str, str]) -> Kind:
 def _cached_kind(is_endless: bool, has_several_pods: bool, /, **columns: Any) -> Kind:
     for name in columns:
         if name not in KIND_COLUMNS and not _is_resource_column(name):
-            raise _unknown_column(name)
+            raise ValueError(f"a submitted job has no column {name}; expected {', '.join(COLUMNS)}, or an extended resource")
     row = _read_row({**columns, "duration": None if is_endless else 1, "instances": 1 + has_several_pods})
     return Kind(row.templates[row.template_J[0]], bool(row.gang_J[0]), dict(zip(row.resources[2:], row.requests_PR[0, 2:].tolist())))
 
@@ -129,12 +129,6 @@ def _cached_kind(is_endless: bool, has_several_pods: bool, /, **columns: Any) ->
 def _is_resource_column(name: str) -> bool:
     """Return whether a table would read this column as a request, and not ignore it."""
     return "/" in name and is_resource_name(name) and name in _read_row({name: 1}).resources
-
-
-def _unknown_column(name: str) -> ValueError:
-    if name == "topology":
-        return ValueError("submit cannot take the column topology; expected such jobs in the trace of an ordinary replay")
-    return ValueError(f"a submitted job has no column {name}; expected {', '.join(COLUMNS)}, or an extended resource")
 
 
 def _read_row(columns: Mapping[str, Any]) -> Trace:

@@ -17,7 +17,6 @@ from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.gangs import unordered_gang_warnings
 from kubesim.studies.replay.submissions.cells import Kind
 from kubesim.workload.traces.tables import Cells, Frame, combinations
-from kubesim.workload.traces.topologies import JobTopologies
 from kubesim.workload.traces.trace import NEVER, Trace
 
 
@@ -44,7 +43,6 @@ def check_given(given: Trace) -> None:
     """Raise ValueError for a trace that a run which takes jobs cannot begin with."""
     obstacles = {
         "Pods that are given as objects, or with times of deletion": given.objects is not None or given.deletion_ns_P is not None,
-        "the column topology, which submit does not support": JobTopologies.of(given) is not None,
         "warm_start": given.done_ns_J.any(),
         "a gang whose Pods are not sorted by size": any(unordered_gang_warnings(given)),
     }

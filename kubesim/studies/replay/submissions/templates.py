@@ -1,7 +1,7 @@
 """Fit the Pod templates of submitted jobs into the array loop, which was built before they were known.
 
-The loop reads only a template's priority, its share of a GPU, and its *mask*, the set of nodes that it allows. So one *stand-in* serves all
-templates that agree in these, such as those of jobs with their own labels. ``StandIns`` numbers them for a whole run.
+The loop reads only a template's priority, its share of a GPU, its topology, and its *mask*, the set of nodes that it allows. So one
+*stand-in* serves all templates that agree in these, such as those of jobs with their own labels. ``StandIns`` numbers them for a whole run.
 
 Each of the first few stand-ins needs a new loop. After that, a loop has ``SpareTemplates``, into which further ones are written.
 """
@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from kubesim.api.gpus import SHARE_LABEL, share_of
+from kubesim.api.segments import SEGMENT_LABEL, topology_of
 from kubesim.studies.replay import open_trace
 from kubesim.studies.replay.arrays.plan import Mask, TemplateInfo, mask_of_template, replace_mask
 from kubesim.studies.replay.arrays.player import ArrayPlayer
@@ -46,7 +47,7 @@ class StandIns:
         selectors = _selectors(template)
         peer = self._peers.get(selectors)
         if peer is None:
-            mask = None if player is None else _mask_of(template, player)
+            mask = None if player is None else mask_of(template, player)
             peer = None if mask is None else self._peers.get(_mask_key(mask))
             if peer is None:
                 return Match(template, None, None, mask)
@@ -94,6 +95,8 @@ class SpareTemplates:
 
     def can_take(self, match: Match) -> bool:
         """Return whether the loop can take a new stand-in. It cannot if it was built without preemption or shares, and needs them now."""
+        if SEGMENT_LABEL in match.template.labels:  # the loop may lack the domains of its label
+            return False
         priority, policy = _priority_and_policy(match.template)
         has_mask = match.peer is not None or (match.mask is not None and bool(self._spare_masks))
         has_room = has_mask and len(self._templates) < len(self._info_T) and self._rank_of(priority) is not None
@@ -137,7 +140,7 @@ def _priority_and_policy(template: Template) -> tuple[int, str | None]:
 
 
 def _key(template: Template, peer: int) -> Hashable:
-    return peer, _priority_and_policy(template), template.labels.get(SHARE_LABEL)
+    return peer, _priority_and_policy(template), template.labels.get(SHARE_LABEL), topology_of(template.labels, template.spec)
 
 
 def _selectors(template: Template) -> str:
@@ -149,7 +152,7 @@ def _mask_key(mask: Mask) -> Hashable:
     return mask.allowed_B.tobytes(), *mask.reasons
 
 
-def _mask_of(template: Template, player: ArrayPlayer) -> Mask | None:
+def mask_of(template: Template, player: ArrayPlayer) -> Mask | None:
     """Return a template's mask, or None if the array loop may refuse the template. Building a new loop then reports the reason."""
     if "beta.kubernetes.io" in _selectors(template):
         return None
