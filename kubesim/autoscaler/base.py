@@ -12,7 +12,7 @@ from kubesim._core.autoscaler.pod_tracking import AutoscalerBase
 from kubesim.api.meta import is_terminating, labels_of
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
-from kubesim.autoscaler.checks import DEVICES_WARNING, is_too_large, serves_extended_resource, unusable_pool_warnings
+from kubesim.autoscaler.checks import CLAIMS_WARNING, DEVICES_WARNING, is_too_large, serves_extended_resource, unusable_pool_warnings
 from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain_rules import KeepReason, Reason
 from kubesim.autoscaler.environment import Environment
@@ -241,23 +241,23 @@ class Autoscaler(AutoscalerBase, ABC):
             self.warnings.append(problem)
 
     def warn_of_unusable_pools(self, pending_pods: Sequence[Pod]) -> None:
-        """Warn of pools whose nodes can never run a Pod, and of the first of ``pending_pods`` that is too large for every pool."""
+        """Warn of pools whose nodes can never run a Pod, of ``pending_pods`` with claims, and of the first one that is too large."""
         if self._checked_daemons_version != self.view.daemons.version:
             self._checked_daemons_version = self.view.daemons.version
             for message in unusable_pool_warnings(self.view, self.cloud):
                 self.warn(message, "pools")
-        if self._has_warned_too_large:
-            return
         for pod in pending_pods:
-            is_new = not pod.is_checked
+            if pod.is_checked:
+                continue
             pod.is_checked = True
-            if is_new and is_too_large(self.view, self.cloud, pod):
+            if pod.info.obj["spec"].get("resourceClaims"):
+                self.warn(CLAIMS_WARNING, "pools")
+            if not self._has_warned_too_large and is_too_large(self.view, self.cloud, pod):
                 self._has_warned_too_large = True
                 if CLASS_RESOURCE_PREFIX in "".join(pod.facts.requests.real):
                     self.warn(DEVICES_WARNING)
                 message = f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets"
                 self.warn(message, "pools", code="too-large-for-pools")
-                return
 
     def may_act(self) -> bool:
         """Return False while the autoscaler is paused because it was launching and removing nodes in an endless loop."""

@@ -25,6 +25,7 @@ from kubesim.workload.pools import Pool
 DEVICES_WARNING = (
     "extended resources that a DeviceClass serves are not counted: their Pods get no new node, and keep the node that they have"
 )
+CLAIMS_WARNING = "a pool does not describe devices, so a new node has no ResourceSlices, and cannot help a Pod that claims its devices"
 
 
 def serves_extended_resource(obj: Object) -> bool:

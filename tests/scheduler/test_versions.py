@@ -116,6 +116,21 @@ def test_an_autoscaler_says_that_it_does_not_count_devices(autoscaler, named, de
         assert ("train" in placed(cluster)) == bool(devices)
 
 
+@pytest.mark.parametrize("autoscaler", ["cluster-autoscaler", "karpenter"])
+@pytest.mark.parametrize("devices", [0, 1])
+def test_an_autoscaler_says_why_a_pod_with_a_claim_gets_no_node(autoscaler, devices):
+    pools = [{"name": "gpu", "price": 1, "count": 1, "allocatable": {"cpu": 4, "memory": "16Gi"}}]
+    requests = [{"name": "r", "exactly": {"deviceClassName": "gpu"}}]
+    claim = device_object("ResourceClaim", "gpu") | {"spec": {"devices": {"requests": requests}}}
+    pod = manifest("train")
+    pod["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimName": "gpu"}]
+    with Cluster(autoscaler=autoscaler, pools=pools) as cluster:
+        cluster.apply(device_object("DeviceClass", "gpu"), gpu_slice("gpu-1", devices), claim, pod)
+        has_warned = any("has no ResourceSlices" in each for each in cluster.run_for("1m").warnings)
+        assert ("train" in placed(cluster)) == bool(devices)
+        assert has_warned != bool(devices)
+
+
 def test_a_finished_pod_gives_its_devices_back():
     spec = manifest("job", gpus=2, resource="deviceclass.resource.kubernetes.io/gpu", restartPolicy="Never")["spec"]
     spec["containers"][0]["command"] = ["sleep", "10"]
