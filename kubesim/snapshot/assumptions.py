@@ -184,7 +184,10 @@ def _mark_held(snapshot: Snapshot) -> None:
     """Mark CronJobs and all objects with a status as held. A manifest added to the dump has no status, so it is reconciled normally."""
     snapshot.held = {uid_of(obj) for obj in snapshot.every_object() if obj.get("status") or obj["kind"] == "CronJob"}
     live = [pod for pod in snapshot.all("pods") if pod["spec"].get("nodeName") and not is_terminal(pod)]
-    snapshot.warn("terminating Pods stay and keep their resources", (key_of(pod) for pod in live if is_terminating(pod)))
+    terminating = list(filter(is_terminating, live))
+    ending = set(map(key_of, filter(snapshot.was_about_to_end, terminating)))
+    snapshot.warn("terminating Pods stay and keep their resources", set(map(key_of, terminating)) - ending)
+    snapshot.warn("terminating Pods that are not overdue keep their resources, except in a what-if question", ending, minor=True)
     started = (pod for pod in owners.filter_active(live) if "startTime" in pod["status"])
     unready = [pod for pod in started if not is_true(pod, "Ready")]
     images = FailingImages(snapshot)

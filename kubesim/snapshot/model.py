@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from kubesim.api.kinds import kinds_of
-from kubesim.api.meta import PLACEHOLDER_ANNOTATION, key, key_of
+from kubesim.api.meta import PLACEHOLDER_ANNOTATION, key, key_of, uid_of
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.errors import Error
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import EPOCH_NS, format_time
+from kubesim.kernel.time import EPOCH_NS, MINUTE, format_time, parse_time
 from kubesim.types import Object
 
 BYTES_MAX = 2 << 30  # of a dump
@@ -26,6 +26,7 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 # If a warning starts with this text, a what-if answer says that its outcome depends on something that was not simulated.
 # Saved clusters keep their warnings as text, so it must not be reworded.
 UNREAD = "the scheduler or a controller may depend on what kubesim cannot read"
+OVERDUE_NS = MINUTE  # a dumped Pod that is this far past its grace period is stuck
 EXAMPLES_MAX = 3
 FORBIDDEN_WARNING = "listing {} was forbidden, so the dump lacks them"  # stored dumps are recognised by this text
 T = TypeVar("T")
@@ -135,6 +136,14 @@ class Snapshot:
     def put(self, resource: str, obj: Object) -> None:
         """Add or replace an object."""
         self.objects.setdefault(resource, {})[key_of(obj)] = obj
+
+    def was_about_to_end(self, pod: Object) -> bool:
+        """Whether a held Pod was terminating normally when the dump was taken, so that the real one was gone soon afterwards."""
+        deadline = pod["metadata"].get("deletionTimestamp")  # the end of its grace period
+        # On a node that is down, no kubelet would have finished the deletion.
+        if deadline is None or uid_of(pod) not in self.held or pod["spec"].get("nodeName") in self.down_nodes:
+            return False
+        return parse_time(deadline) + OVERDUE_NS > self.now_ns
 
     def may_omit_kind(self, kind: str) -> bool:
         """Whether the dump may have left out the objects of a kind."""

@@ -39,7 +39,7 @@ def run_on_copy[Result](
 
     On the copy, the user's callbacks and scheduled faults are removed, CronJobs are suspended, and work in progress gets a minute to
     finish. A node autoscaler removes no healthy node, and adds nodes only with ``autoscales``. Without ``settles``, the experiment must
-    grant that minute itself. New Pods fail on the images on which dumped Pods fail.
+    grant that minute itself. New Pods fail on the images on which dumped Pods fail, and dumped Pods that were about to end are removed.
     """
 
     def prepare_and_run(cluster: Cluster) -> Result:
@@ -56,6 +56,7 @@ def run_on_copy[Result](
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
         inherit_failures(cluster, failing_images(cluster))
+        _remove_ending_pods(cluster)
         if settles:
             run_until_idle(cluster, SETTLE_TIMEOUT)
         return experiment(report)  # ``report`` sends a line of progress to the parent process
@@ -74,6 +75,16 @@ def _drop_scheduled_faults(cluster: Cluster) -> None:
         if problem not in cluster.warnings:
             cluster.warnings.append(problem)
     cluster.faults.cancel_scheduled()
+
+
+def _remove_ending_pods(cluster: Cluster) -> None:
+    """Remove the Pods that the dump shows in their grace period. A loaded dump holds them, and so they would take room for ever."""
+    snapshot = cluster.config.snapshot
+    if snapshot is None or not snapshot.held:
+        return
+    for pod in list(filter(snapshot.was_about_to_end, cluster.objects("pods"))):
+        with suppress(ApiError):  # an admission policy may refuse
+            cluster.delete("Pod", name_of(pod), namespace_of(pod), gracePeriodSeconds=0)
 
 
 def _stop_endpoint_controllers(cluster: Cluster) -> None:

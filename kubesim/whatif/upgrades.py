@@ -14,7 +14,7 @@ from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import Drained, empty_nodes
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import HOUR, MINUTE, SECOND, parse_time
+from kubesim.kernel.time import HOUR, MINUTE, SECOND
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.whatif.comparison import Comparison
@@ -25,7 +25,6 @@ from kubesim.whatif.pods import is_movable, node_of
 STALL_TIMEOUT_NS = 2 * HOUR  # how long to wait without progress in a cluster that never becomes idle
 NODE_TIME_NS = 3 * MINUTE  # how long it takes to upgrade a drained node in place, or to delete it and boot another
 RETRY_TIME = "10s"  # the scheduler's longest back-off, after which waiting Pods have tried a node that became usable
-OVERDUE_NS = MINUTE  # a dumped Pod that is this far past its grace period is stuck
 
 
 class Upgrade(NamedTuple):
@@ -99,25 +98,14 @@ def drain_until_stalled(cluster: Cluster, names: Sequence[str], together: bool =
 
 def drain_batch(cluster: Cluster, comparison: Comparison, names: Sequence[str], together: bool = False) -> Batch:
     """Drain nodes one after another, or ``together``."""
-    before = [pod for pod in comparison.bound_to(names) if not _was_about_to_end(cluster, pod)]
+    snapshot = cluster.config.snapshot or Snapshot("")
+    # A finalizer may keep such a Pod here, but the real one would not hold up a drain.
+    before = [pod for pod in comparison.bound_to(names) if not snapshot.was_about_to_end(pod)]
     drained = drain_until_stalled(cluster, names, together, before)
     old_uids = set(map(uid_of, before))
     new_pods = (pod for pod in comparison.bound_to(names) if uid_of(pod) not in old_uids)
     returned = list(filter(is_movable, new_pods))
     return Batch(names, drained, {key_of(pod): pod for pod in before}, returned)
-
-
-def _was_about_to_end(cluster: Cluster, pod: Object) -> bool:
-    """Whether a Pod was terminating normally when the dump was taken.
-
-    The simulation keeps such a Pod as it was dumped, but the real one was gone seconds later, and would not hold up a drain.
-    """
-    deadline = pod["metadata"].get("deletionTimestamp")  # the end of its grace period
-    snapshot = cluster.config.snapshot or Snapshot("")
-    # ``held`` has the objects that stay as they were dumped. On a node that is down, no kubelet would have finished the deletion.
-    if deadline is None or uid_of(pod) not in snapshot.held or node_of(pod) in snapshot.down_nodes:
-        return False
-    return parse_time(deadline) + OVERDUE_NS > snapshot.now_ns
 
 
 def upgrade_batches(cluster: Cluster, comparison: Comparison, names: list[str], upgrade: Upgrade, show: Progress) -> Iterator[Batch]:

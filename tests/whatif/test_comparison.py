@@ -181,6 +181,19 @@ def test_a_pod_that_the_dump_shows_terminating_holds_a_drain_only_if_it_is_overd
     assert answer.harmful != ends and ("never ends" in answer.summary) != ends
 
 
+@pytest.mark.parametrize("finalizers", [[], ["example.com/hold"]])
+@pytest.mark.parametrize(("deadline", "ends"), [("2026-03-01T08:00:20Z", True), ("2026-03-01T07:00:00Z", False)])
+def test_a_pod_that_the_dump_shows_terminating_keeps_its_room_only_if_it_is_overdue(deadline, ends, finalizers):
+    leaving = pod("old", "b", spec("3"))
+    leaving["metadata"] |= {"deletionTimestamp": deadline, "deletionGracePeriodSeconds": 30, "finalizers": finalizers}
+    cluster = load(namespace(), node("a"), node("b"), leaving, *app("web", "a", spec("3")))
+    answer = whatif.drain(cluster, "a")
+    assert bool(answer.pending) != ends
+    assert any("keep their resources" in each for each in answer.warnings) != ends
+    assert whatif.capacity(cluster, manifest("new", 1, spec("3"))).fits == ends
+    assert cluster.get("Pod", "old", "shop")
+
+
 def test_a_pod_that_is_bound_but_cannot_start_does_not_count():
     objects, mounted = attached_disk()
     cluster = load(namespace(), *map(node, "abc"), *objects, *app("ruler", "a", mounted))
