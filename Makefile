@@ -118,8 +118,8 @@ $(STAMPS)/go-cache: tools/build_go.sh $(wildcard examples/*/go.sum tests/go/*/go
 test-long: $(STAMPS)/dev $(STAMPS)/debian $(STAMPS)/go-cache  ## all other tests: browsers, Go, qemu, real servers and real waits
 	@$(PYTEST) -n $(WORKERS) --long --durations 15 $(TESTS)
 
-test-checked: $(STAMPS)/test build-checked  ## the core properties at the size of the short suite, or TESTS="PATH... -k WORD", on the checked build
-	@KUBESIM_CHECKED=1 $(PYTEST) -n $(SHORT_WORKERS) $(or $(TESTS),--quick $(CHECKED_TESTS))
+test-checked: $(STAMPS)/test build-checked  ## the short suite's core properties with all their examples, or TESTS="PATH... -k WORD", on the checked build
+	@KUBESIM_CHECKED=1 $(PYTEST) -n $(SHORT_WORKERS) $(or $(TESTS),--quick --all-examples $(CHECKED_TESTS))
 
 test-old: $(STAMPS)/dev $(STAMPS)/debian $(STAMPS)/go-cache  ## the tests and the manual's examples of the commit BASE, against this code; TESTS selects
 	@$(BIN)/python -m tools.old_tests $(BASE) -n $(WORKERS) --dist worksteal --infrequent-gc $(TESTS)
@@ -185,7 +185,7 @@ debug: build $(STAMPS)/dev   ## build the extensions with every check and Addres
 	@rm -f $(STAMPS)/build  # so that the next target builds them as usual again
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
 	@$(SANITIZED) $(BIN)/python -m tests.fuzz.parsers --compiled --seconds $(FUZZ)
-	@$(SANITIZED) $(BIN)/python -m pytest -n $(SHORT_WORKERS) --dist worksteal $(or $(TESTS),--quick $(CORE_PROPERTIES))
+	@$(SANITIZED) $(BIN)/python -m pytest -n $(SHORT_WORKERS) --dist worksteal $(or $(TESTS),--quick --all-examples $(CORE_PROPERTIES))
 
 data: build             ## make kubesim/api/data again from upstream's Go modules
 	@$(BIN)/python -m tools.api_data

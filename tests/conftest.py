@@ -6,6 +6,7 @@ import signal
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import contextmanager
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -46,10 +47,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite-scripts", action="store_true", help="write what came out into tests/scripts/*.txt")
     parser.addoption("--quick", dest="suite", action="store_const", const="short", help="run only the short suite (tests/suites.py)")
     parser.addoption("--long", dest="suite", action="store_const", const="long", help="run only the long suite")
+    parser.addoption("--all-examples", action="store_true", help="with --quick, run all examples of the sampled tests (tests/samples.py)")
     parser.addoption("--infrequent-gc", action="store_true", help="collect garbage mostly between tests, and use huge pages, to save time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "sampled(share): the short suite runs this share of its examples, and the long suite all")
     config.addinivalue_line("filterwarnings", "ignore::kubesim.errors.InputWarning")  # the tests read ``Results.warnings``
     if config.getoption("--infrequent-gc"):
         config.pluginmanager.register(InfrequentGc())
@@ -83,37 +86,39 @@ def hypothesis_caches(monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Conf
     monkeypatch.setenv("HYPOTHESIS_STORAGE_DIRECTORY", str(storage))
 
 
-@pytest.fixture(autouse=True)
-def same_examples_in_any_order(request: pytest.FixtureRequest) -> Iterator[None]:
+@contextmanager
+def same_examples_in_any_order(item: pytest.Item) -> Iterator[None]:
     """hypothesis also draws the constants of imported modules, so a property's examples would depend on the tests before it.
 
     With new seeds, the properties outside ``SEEDED_PROPERTIES`` keep those constants, which reach more.
     """
     providers = sys.modules.get("hypothesis.internal.conjecture.providers")
-    must_repeat = settings().derandomize or request.node.nodeid.startswith(SEEDED_PROPERTIES)
+    must_repeat = settings().derandomize or item.nodeid.startswith(SEEDED_PROPERTIES)
     if not must_repeat or not hasattr(providers, "_get_local_constants"):
         yield
         return
     providers.CONSTANTS_CACHE.cache.clear()
-    with patch.object(providers, "_get_local_constants", providers.Constants):
-        yield
-    providers.CONSTANTS_CACHE.cache.clear()
+    try:
+        with patch.object(providers, "_get_local_constants", providers.Constants):
+            yield
+    finally:
+        providers.CONSTANTS_CACHE.cache.clear()
 
 
-@pytest.fixture(autouse=True)
-def own_examples_for_each_parameter(request: pytest.FixtureRequest) -> Iterator[None]:
+@contextmanager
+def own_examples_for_each_parameter(item: pytest.Item) -> Iterator[None]:
     """Mix a parametrized core property's name into its seed. With the same random numbers, its themes would all miss the same bugs.
 
     hypothesis does that itself only for the fixed seed, and only if the test function itself has ``@given``.
     """
-    is_parametrized_property = hasattr(request.node, "callspec") and request.node.nodeid.startswith(SEEDED_PROPERTIES)
-    if not is_parametrized_property or (settings().derandomize and is_hypothesis_test(request.function)):
+    is_parametrized_property = hasattr(item, "callspec") and item.nodeid.startswith(SEEDED_PROPERTIES)
+    if not is_parametrized_property or (settings().derandomize and is_hypothesis_test(item.function)):
         yield
         return
     shared_random = core.get_random_for_wrapped_test
 
     def own_random(test: Any, wrapped_test: Any) -> Random:
-        return Random(f"{shared_random(test, wrapped_test).random()} {request.node.name}")
+        return Random(f"{shared_random(test, wrapped_test).random()} {item.name}")
 
     with patch.object(core, "get_random_for_wrapped_test", own_random):
         yield
@@ -132,7 +137,8 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
             before(found)
 
     try:
-        with statistics.collector.with_value(collect):
+        # As fixtures, these two would take a third of the time of a small test.
+        with same_examples_in_any_order(item), own_examples_for_each_parameter(item), statistics.collector.with_value(collect):
             return (yield)
     finally:
         if count:

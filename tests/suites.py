@@ -1,14 +1,17 @@
-"""Each test is in one of two suites: the short one of ``make test``, or the long one of ``make test-long``."""
+"""A test is in the short suite of ``make test``, or in the long one of ``make test-long``. Only a sampled test is in both."""
 
 import os
 import re
 import warnings
+from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 
 import pytest
+
+from tests.samples import first_examples
 
 # ``make seeds``, ``make coverage`` and ``make test-checked`` run these. test_property_lists.py demands a part of each in the short suite.
 CORE_PROPERTIES = (
@@ -92,7 +95,7 @@ SEEDED_PROPERTIES = (
 # ``make test-checked`` also proves that it runs on the checked build.
 CHECKED_TESTS = ("tests/checked_build.py", *CORE_PROPERTIES)
 # ``make seeds`` also finds the other files with a property, by one of these texts.
-PROPERTY_SOURCE = re.compile(r"^\s*@(given|for_seeds)\(|\.TestCase$|^\s*run_state_machine_as_test\(", re.MULTILINE)
+PROPERTY_SOURCE = re.compile(r"^\s*@(given|for_seeds)\(|\.TestCase\)?$|^\s*run_state_machine_as_test\(", re.MULTILINE)
 # But here hypothesis is itself under test, or the examples need Go or real servers.
 UNSEEDED_PATHS = ("tests/testing/", "tests/docs/", "tests/go/", "tests/server/", "tests/test_seeded.py", "tests/test_seeds.py")
 # These need Go, the manual's tools, real servers, real clients or other simulators.
@@ -125,17 +128,17 @@ def is_long_file(path: Path, root: Path) -> bool:
     return LONG_FILE_MARK.search(path.read_text(encoding="utf-8")) is not None
 
 
-def suite_of(item: pytest.Item) -> str:
-    """Return "short" or "long"."""
-    if is_long_file(item.path, item.config.rootpath):
-        return "long"
-    return "long" if any(item.get_closest_marker(name) for name in LONG_MARKS) else "short"
+def suites_of(item: pytest.Item) -> set[str]:
+    """Return "short", "long" or both."""
+    if is_long_file(item.path, item.config.rootpath) or any(item.get_closest_marker(name) for name in LONG_MARKS):
+        return {"long"}
+    return {"short", "long"} if item.get_closest_marker("sampled") else {"short"}
 
 
 def keep_suite(suite: str, config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests of the other suite."""
-    config.hook.pytest_deselected(items=[item for item in items if suite_of(item) != suite])
-    items[:] = [item for item in items if suite_of(item) == suite]
+    """Deselect the tests that only the other suite has."""
+    config.hook.pytest_deselected(items=[item for item in items if suite not in suites_of(item)])
+    items[:] = [item for item in items if suite in suites_of(item)]
 
 
 class ShortSuite:
@@ -152,6 +155,15 @@ class ShortSuite:
         if collection_path.match("test_*.py") and is_long_file(collection_path, config.rootpath):
             return True
         return None
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Iterator[None]:
+        """Run only the first examples of a sampled test."""
+        mark = item.get_closest_marker("sampled")
+        if mark is None or item.config.getoption("--all-examples"):
+            return (yield)
+        with first_examples(*mark.args):
+            return (yield)
 
 
 def _import_or_fail(name: str, **_options: object) -> ModuleType:

@@ -5,7 +5,7 @@ import pytest
 from bench.growth.bulk import Cost, costs_of, excesses
 from bench.growth.bulk_rows import ROWS
 
-SHORT_ROWS = ("claims", "deployments", "nodes")
+SHORT_ROWS = ("deployments",)
 
 
 @pytest.mark.parametrize("name", [pytest.param(name, marks=() if name in SHORT_ROWS else pytest.mark.slow) for name in ROWS])

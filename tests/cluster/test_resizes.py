@@ -137,6 +137,7 @@ def test_a_deferred_resize_goes_on_if_another_pod_shrinks_enough(interrupt, nigh
     assert status_of(cluster, "night")["resources"]["requests"]["cpu"] == night
 
 
+@pytest.mark.slow
 def test_hundreds_of_deferred_resizes_go_on_at_once():
     cluster = Cluster(nodes=0)
     cluster.apply(builders.node(cpu=80, memory="100Gi", pods=500), builders.deployment("web", 400), builders.pod("big", cpu="40"))

@@ -9,6 +9,7 @@ import pytest
 
 from kubesim.scheduler.scenarios.run import ScenarioRun
 from tests.recordings import RECORDED
+from tests.samples import sample_size
 
 RECORDINGS = RECORDED / "scheduler"
 FAMILIES = (
@@ -34,12 +35,14 @@ Object = dict[str, Any]
 
 
 def cases(family: str, prefix: str = "public-") -> Iterator[tuple[Object, Object]]:
-    with gzip.open(RECORDINGS / f"{prefix}{family}.jsonl.gz", "rt", encoding="utf-8") as lines:
-        for line in lines:
-            case = json.loads(line)
-            yield case["scenario"], case["expected"]
+    with gzip.open(RECORDINGS / f"{prefix}{family}.jsonl.gz", "rt", encoding="utf-8") as file:
+        lines = file.readlines()
+    for line in lines[: sample_size(len(lines))]:
+        case = json.loads(line)
+        yield case["scenario"], case["expected"]
 
 
+@pytest.mark.sampled(1 / 5)
 @pytest.mark.parametrize("family", FAMILIES)
 def test_decisions_are_those_of_the_real_scheduler(family: str) -> None:
     pods = 0
@@ -52,7 +55,7 @@ def test_decisions_are_those_of_the_real_scheduler(family: str) -> None:
         if "queueOrder" in expected:
             assert answer["queueOrder"] == expected["queueOrder"], scenario["id"]
         run.engine.check()
-    assert pods >= 150
+    assert pods >= sample_size(150)
 
 
 def test_unusual_profiles_and_nominations():

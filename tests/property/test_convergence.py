@@ -40,7 +40,7 @@ from kubesim.testing.generate.themes import THEMES
 from kubesim.testing.invariants.watchdog import RollingUpdateBounds
 from kubesim.testing.strategies import histories, play, rollouts
 from tests import tally
-from tests.property.controllers.convergence_inputs import FAULT_KINDS, SEEDS, component_faults, lifecycle_count, nodes_in
+from tests.property.controllers.convergence_inputs import FAULT_KINDS, SEEDS, component_faults, lifecycle_count, lifecycle_share, nodes_in
 from tests.property.controllers.end_states import Outcome, assert_desired_and_idle, assert_idle, resume_stalled_rollouts
 from tests.property.controllers.further_themes import BRIEF_JOB, EXTENDED_THEMES
 from tests.property.controllers.lifecycle import assert_kept, check_lifecycle, check_with_broken_watches
@@ -121,15 +121,15 @@ class Workloads(ClusterMachine):
 # pytest collects the machines under these names.
 TestWorkloads = Workloads.TestCase
 TestWorkloads.settings = settings(SETTINGS, max_examples=EXAMPLES // 10, stateful_step_count=30)
-TestRollouts = Rollouts.TestCase
+TestRollouts = pytest.mark.sampled(1 / 2)(Rollouts.TestCase)
 TestRollouts.settings = settings(SETTINGS, max_examples=EXAMPLES // 4)
-TestFaults = Faults.TestCase
+TestFaults = pytest.mark.sampled(1 / 2)(Faults.TestCase)
 TestFaults.settings = settings(SETTINGS, max_examples=EXAMPLES // 5, stateful_step_count=40)
-TestApplications = Applications.TestCase
+TestApplications = pytest.mark.sampled(1 / 2)(Applications.TestCase)
 TestApplications.settings = settings(SETTINGS, max_examples=EXAMPLES // 5, stateful_step_count=30)
 
 
-@pytest.mark.parametrize("theme", EXTENDED_THEMES)
+@pytest.mark.parametrize("theme", [pytest.param(theme, marks=pytest.mark.sampled(lifecycle_share(theme))) for theme in EXTENDED_THEMES])
 def test_every_controller_keeps_its_invariants(theme):
     """A *lifecycle* creates the objects of one *theme*, such as Jobs, and then edits and disturbs them.
 
@@ -157,6 +157,7 @@ def test_jobs_end_as_their_containers_demand(seed):
     assert_kept(cluster.run_until_converged())
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(count=6)
 def test_the_controllers_keep_their_invariants_while_watches_break(seed):
     """A lifecycle on three control planes, where an apiserver fails just after a change."""
@@ -164,6 +165,7 @@ def test_the_controllers_keep_their_invariants_while_watches_break(seed):
     check_with_broken_watches(with_drawn_templates(lifecycle(theme, seed, step_count=12)), seed)
 
 
+@pytest.mark.sampled(1 / 3)
 @settings(SETTINGS, max_examples=EXAMPLES // 20)
 @given(st.permutations(FAULT_KINDS), st.data())
 def test_the_cluster_converges_after_one_fault_of_every_kind(kinds, data):
@@ -207,6 +209,7 @@ def test_the_cluster_converges_when_the_last_change_meets_an_obstacle(change, ob
 # -- invariants 4 to 9, one test for each
 
 
+@pytest.mark.sampled(1 / 2)
 @settings(SETTINGS, max_examples=8)
 @given(seed=SEEDS, fault_count=st.integers(1, 5), data=st.data())
 def test_faults_of_components_leave_no_trace(seed, fault_count, data):
@@ -228,6 +231,7 @@ def test_faults_of_components_leave_no_trace(seed, fault_count, data):
     assert disturbed.creation_counts() == undisturbed.creation_counts()
 
 
+@pytest.mark.sampled(1 / 3)
 @settings(SETTINGS, max_examples=15)
 @given(replicas=st.integers(1, 12), strategy=rollouts(), update_count=st.integers(1, 3), seed=SEEDS)
 def test_a_rolling_update_keeps_its_bounds_at_every_write(replicas, strategy, update_count, seed):

@@ -51,7 +51,7 @@ def test_the_claims_hold_in_any_topology_through_any_episodes(topology, episodes
     run_case(topology, episodes)
 
 
-@pytest.mark.parametrize("etcd", ["stacked", "external"])
+@pytest.mark.parametrize("etcd", ["stacked", pytest.param("external", marks=pytest.mark.slow)])
 def test_the_claims_hold_in_every_episode_and_hard_situation(etcd):
     """A few drawn cases miss much by chance. So every episode and every size of etcd is dealt, like cards, to some case.
 

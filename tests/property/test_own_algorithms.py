@@ -43,6 +43,7 @@ def check_and_shrink(case):
         raise
 
 
+@pytest.mark.sampled(1 / 3)
 @pytest.mark.parametrize("kind", KINDS)
 @for_seeds(30)
 def test_an_algorithm_gives_the_result_of_a_plain_loop(kind, seed):

@@ -12,10 +12,12 @@ from hypothesis.stateful import run_state_machine_as_test
 from tests.property import test_convergence, test_formulas, test_ha_control_plane, test_limits, test_quorum_machine
 from tests.property.apiserver import test_trusted_writes_on_quorum
 from tests.property.controllers import test_timers
+from tests.property.controllers.convergence_inputs import lifecycle_share
 from tests.property.controllers.test_planted_bugs import plant
 from tests.property.etcd import test_members
 from tests.property.kubelet import test_kubelet_pods
 from tests.property.scheduler import test_parsed_pods, test_preemption_ranking
+from tests.samples import first_examples, share_of
 
 pytestmark = pytest.mark.slow
 
@@ -24,7 +26,13 @@ WITHOUT_SHRINKING = {"phases": [Phase.generate], "report_multiple_bugs": False}
 
 def quorum_machine():
     options = settings(test_quorum_machine.TestEverything.settings, **WITHOUT_SHRINKING)
-    run_state_machine_as_test(test_quorum_machine.Everything, settings=options)
+    with first_examples(share_of(test_quorum_machine.TestEverything)):
+        run_state_machine_as_test(test_quorum_machine.Everything, settings=options)
+
+
+def lifecycles(theme):
+    with first_examples(lifecycle_share(theme)):
+        test_convergence.test_every_controller_keeps_its_invariants(theme)
 
 
 def limits(ask):
@@ -80,8 +88,7 @@ BUGS = {
         JOBS, "controllers", "job.policies:_matching_container", ', *(status.get("initContainerStatuses") or ()))', ",)",
     ),
     "a Service finds no port in a sidecar": (
-        partial(test_convergence.test_every_controller_keeps_its_invariants, "Service"), "controllers",
-        "common.service_endpoints:_port_number",
+        partial(lifecycles, "Service"), "controllers", "common.service_endpoints:_port_number",
         "containers_and_sidecars(pod)", 'pod["spec"]["containers"]',
     ),
     # A limit is never drawn exactly.
@@ -126,5 +133,5 @@ def test_a_planted_bug_is_noticed(monkeypatch, bug):
     check, package, *edit = BUGS[bug]
     monkeypatch.setattr(test_convergence, "SETTINGS", settings(test_convergence.SETTINGS, **WITHOUT_SHRINKING))
     plant(monkeypatch, *edit, package=package)
-    with pytest.raises(AssertionError):
+    with first_examples(share_of(check)), pytest.raises(AssertionError):
         check()

@@ -95,6 +95,7 @@ def check_case(case):
     raise Counterexample(violation, **case._asdict())
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(100)
 def test_a_queue_keeps_its_guarantees(seed):
     check_case(draw_case(seed, never=CLUSTER_FEATURES))
@@ -108,6 +109,7 @@ def test_backfilling_allows_for_how_long_jobs_run(feature, seed):
     check_case(draw_case(seed, always=[feature, "crowded"], never=never, queue=("backfill", "backfill", "conservative")[seed % 3]))
 
 
+@pytest.mark.sampled(1 / 2)
 @pytest.mark.parametrize("feature", CLUSTER_FEATURES)
 @for_seeds(12)
 def test_a_queue_keeps_its_guarantees_in_a_cluster(feature, seed):

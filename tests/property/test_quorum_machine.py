@@ -124,7 +124,7 @@ class Everything(QuorumMachine):
         assert len(running) == len(self.quorum.members), f"a removed member still runs among {running}"
 
 
-TestEverything = Everything.TestCase
+TestEverything = pytest.mark.sampled(1 / 2)(Everything.TestCase)
 TestEverything.settings = settings(TestEverything.settings, max_examples=EXAMPLES, stateful_step_count=50)
 
 

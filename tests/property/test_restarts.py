@@ -14,6 +14,7 @@ A ``Site`` runs the server's own disk code in virtual time. Each of its ``server
 from contextlib import suppress
 from itertools import count
 
+import pytest
 from hypothesis import event, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -253,5 +254,5 @@ class Restarts(RuleBasedStateMachine):
         self.peak_bytes = max(self.peak_bytes, FILE_BYTES_MIN + stored_bytes(self.leader_state.store.dump()))
 
 
-TestRestarts = Restarts.TestCase
+TestRestarts = pytest.mark.sampled(1 / 2)(Restarts.TestCase)
 TestRestarts.settings = settings(max_examples=settings().max_examples * 2 // 5, stateful_step_count=40)

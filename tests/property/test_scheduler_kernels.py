@@ -40,6 +40,7 @@ def instruction_set(request, monkeypatch):
     monkeypatch.setattr(Placer, "is_portable", request.param == "portable")
 
 
+@pytest.mark.sampled(1 / 3)
 def test_resource_scores_are_exact_on_both_sides_of_a_rounding_boundary():
     reached = set()
 
@@ -57,6 +58,7 @@ def test_resource_scores_are_exact_on_both_sides_of_a_rounding_boundary():
     assert reached == SCORE_METHODS or repeats_one_seed()
 
 
+@pytest.mark.sampled(1 / 3)
 def test_affinity_spread_taints_and_images_score_as_in_numpy():
     reached = set()
 

@@ -11,6 +11,7 @@ A *row* is a node's index in the scheduler's table. ``filter`` and ``score`` tak
 """
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -22,6 +23,7 @@ from tests.property.scheduler.plugin_scenes import draw_engine_and_pods
 from tests.property.seeded import for_seeds
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(80)
 def test_vectorised_plugins_equal_their_references(seed):
     check_cluster(seed)

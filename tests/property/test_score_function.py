@@ -117,6 +117,7 @@ def check_against_plain_loop(seed):
     rule.check_calls()
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(50)
 def test_replays_and_clusters_choose_as_a_plain_loop(seed):
     check_against_plain_loop(seed)
@@ -254,6 +255,7 @@ def check_both_loops(seed):
         assert played.results == unmarked.results, (theme, name)
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(25)
 def test_both_loops_are_equal_with_and_without_the_mark(seed):
     check_both_loops(seed)

@@ -12,6 +12,7 @@ a drawn cluster with a few features, such as affinity or volumes, and with chang
 from collections import Counter
 from unittest.mock import patch
 
+import pytest
 from hypothesis import example
 
 from kubesim.scheduler.backlog import screen
@@ -32,6 +33,7 @@ def test_a_pod_that_fits_is_placed(seed):
     check_scene(Scene(seed, features_of(seed), control_planes=1))
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(12)
 @example(seed=1337223803)  # the scene picks a Pod to resize whose node is lost
 def test_a_pod_that_fits_is_placed_despite_disturbances(seed):

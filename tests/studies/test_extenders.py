@@ -36,6 +36,7 @@ def refuse(names):
     raise OSError("connection refused")
 
 
+@pytest.mark.slow
 def test_a_replay_ends_and_names_an_extender_that_is_down():
     with pytest.warns(RuntimeWarning, match="counted as the rejection of the offered nodes: connection refused"):
         results = replay_with(refuse, SRTF)

@@ -52,6 +52,7 @@ def test_a_restart_that_repairs_the_run_without_faults_is_reported_the_right_way
     assert found.name == "missing-watch/ConfigMap/default/blog" and "expected 1, found 0" in str(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", ["restart", "delete-child"])
 def test_accepting_end_states_does_not_hide_a_missing_watch(faults):
     steps = [site(), lambda cluster: cluster.delete("ConfigMap", "blog")] if faults == "restart" else [site()]

@@ -16,6 +16,7 @@ from kubesim.testing.strategies import process_faults, quorum_faults
 NO_SHRINKING = settings(max_examples=60, stateful_step_count=12, phases=[Phase.generate], report_multiple_bugs=False, database=None)
 
 
+@pytest.mark.slow
 def test_a_write_that_is_retried_blindly_is_found_and_functions_get_clientv3():
     class Blind(QuorumMachine):
         def setup(self):

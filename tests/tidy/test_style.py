@@ -7,6 +7,8 @@ import pytest
 
 from kubesim._core.kernel.long_call import IMPORT, LongCall
 
+pytestmark = pytest.mark.slow
+
 PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
 IO_LAYER = (
     "hosting/threads/",
@@ -63,12 +65,10 @@ def public(parent):
                 yield from public(node)
 
 
-@pytest.mark.slow
 def test_only_the_io_layer_uses_clocks_randomness_threads_and_sockets(modules):
     assert [(name, each) for name, tree in modules.items() if not name.startswith(IO_LAYER) for each in AMBIENT & {*imports(tree)}] == []
 
 
-@pytest.mark.slow
 def test_plain_python_components_do_not_import_numpy(modules):
     assert [name for name, tree in modules.items() if name.startswith((*WITHOUT_NUMPY, "hosting/")) and "numpy" in imports(tree)] == []
 

@@ -25,6 +25,7 @@ def test_an_edit_reaches_a_node_autoscaler(autoscaler, setting, tmp_path):
     check_one_setting(autoscaler, setting, tmp_path / "saved.json")
 
 
+@pytest.mark.sampled(1 / 2)
 @pytest.mark.parametrize("name", SCENES)
 @for_seeds(5)
 def test_drawn_edits_take_effect(name, tmp_path_factory, seed):

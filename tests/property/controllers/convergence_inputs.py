@@ -23,6 +23,11 @@ def lifecycle_count(theme):
     return LIFECYCLE_COUNTS.get(theme, 14)
 
 
+def lifecycle_share(theme):
+    """Return the share of a theme's lifecycles that the short suite runs. In three themes, a third would miss a planted bug."""
+    return 1 / 2 if theme in ("StatefulSet", "Service", "Node") else 1 / 3
+
+
 @st.composite
 def component_faults(draw, cluster):
     """A crash, a pause or a slow disk that begins within 90 s, while the workloads start."""

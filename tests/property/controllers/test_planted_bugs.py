@@ -12,9 +12,10 @@ from kubesim.controllers.daemonset import _Sync
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.steps import Step
 from tests.property import test_convergence
-from tests.property.controllers.convergence_inputs import lifecycle_count
+from tests.property.controllers.convergence_inputs import lifecycle_count, lifecycle_share
 from tests.property.controllers.further_themes import EXTENDED_THEMES
 from tests.property.controllers.lifecycle import check_lifecycle
+from tests.samples import first_examples, sample_size
 
 pytestmark = pytest.mark.slow
 
@@ -125,8 +126,8 @@ def test_a_bug_behind_an_exemption_is_noticed(monkeypatch, bug):
 def test_a_bug_of_three_fields_is_noticed_at_the_size_of_the_short_suite(monkeypatch, bug):
     rule, *edit = BUGS_OF_THREE_FIELDS[bug]
     plant(monkeypatch, *edit)
-    with pytest.raises(AssertionError, match=rf"\b{rule}: "):
-        for seed in range(lifecycle_count("StatefulSet")):
+    with first_examples(lifecycle_share("StatefulSet")), pytest.raises(AssertionError, match=rf"\b{rule}: "):
+        for seed in range(sample_size(lifecycle_count("StatefulSet"))):
             check_lifecycle(lifecycle("StatefulSet", seed, themes=EXTENDED_THEMES))
 
 

@@ -17,6 +17,8 @@ from random import Random
 from types import SimpleNamespace
 from unittest.mock import patch
 
+import pytest
+
 from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.members.member_requests import MemberRemove, NewMember
 from kubesim.etcd.members.membership import MemberInfo, Members
@@ -44,6 +46,7 @@ def test_a_schedule_of_requests_and_faults_breaks_no_rule(seed):
         run_schedule(draw_schedule(seed))
 
 
+@pytest.mark.sampled(1 / 2)
 def test_the_same_holds_if_members_change_during_outages():
     reached = Counter()
 

@@ -14,6 +14,8 @@ Besides, no vote or acknowledgement is sent before it is durable.
 import os
 from random import Random
 
+import pytest
+
 from kubesim.etcd.raft import LEADER, Compacted, HardState, Settings, Snapshot, Unavailable
 from tests.property.etcd.raft_inputs import CALLS, CONFIGURATIONS, IDS, draw_call, draw_change, draw_entry, draw_message, draw_options
 from tests.property.etcd.raft_pairs import Pair
@@ -61,6 +63,7 @@ def test_the_members_of_a_cluster_do_what_the_reference_does():
     assert sent_types >= {"MsgApp", "MsgSnap", "MsgVote", "MsgProp", "MsgReadIndexResp", "MsgTimeoutNow"}, "the runs are too tame"
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(150)
 def test_a_member_answers_any_message_as_the_reference_does(seed):
     """Drawn messages reach at once what a cluster almost never does, such as an append that ends before a stale suffix."""

@@ -118,6 +118,7 @@ def check_summary(programs, status):
         assert status["phase"] == "Pending"
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(200)
 @example(seed=2900269128)  # under OnFailure, a probe stops a container that exits with 0
 @example(seed=3110456910)  # an init container succeeds after a back-off, and the next one fails

@@ -9,6 +9,7 @@
 from random import Random
 
 import numpy as np
+import pytest
 
 from kubesim.scheduler import SchedulingEngine
 from kubesim.scheduler.framework.contract import Prepared, Skip
@@ -91,6 +92,7 @@ ANY_POD = {
 # -- fields and signatures
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(80)
 def test_each_field_and_signature_follows_the_manifest(seed):
     engine = SchedulingEngine()
@@ -262,6 +264,7 @@ def plugin_inputs(pod, fields):
 # -- verdicts
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(100)
 def test_each_verdict_follows_the_manifests(seed):
     rng = Random(seed)

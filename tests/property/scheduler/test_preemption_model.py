@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+import pytest
+
 from kubesim import Cluster
 from kubesim.api import meta
 from kubesim.testing import builders
@@ -79,6 +81,7 @@ def fill(cluster, draw):
     return tasks
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(40)
 def test_the_cheapest_victims_are_preempted(seed):
     draw = drawing(seed)

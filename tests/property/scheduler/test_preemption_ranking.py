@@ -10,6 +10,8 @@ from itertools import pairwise
 from random import Random
 from unittest.mock import patch
 
+import pytest
+
 from kubesim.scheduler import SchedulingEngine
 from kubesim.scheduler.preemption import dry_runs
 from kubesim.testing.generate.choices import OneOf, maybe, rarely
@@ -162,6 +164,7 @@ def deciding_criteria(expected):
         yield next(name for name, one, other in zip(CRITERIA, better, worse, strict=True) if one != other)
 
 
+@pytest.mark.sampled(1 / 2)
 def test_every_candidate_has_the_victims_and_the_rank_of_the_model():
     reached = Counter()
 

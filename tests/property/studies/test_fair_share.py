@@ -135,6 +135,7 @@ def check_against_function(case, play=kubesim.replay):
             raise Counterexample("the Pods differ", built_in=ours, function=theirs, case=str(case))
 
 
+@pytest.mark.sampled(1 / 3)
 @for_seeds(40)
 def test_a_built_in_rank_binds_as_the_same_function_does(seed):
     rng = Random(seed)
