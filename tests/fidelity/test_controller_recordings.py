@@ -66,23 +66,16 @@ def replay(scenario: Object, runs: list[Object]) -> list[str]:
     return min(wrong, key=len)
 
 
-def replayed(path: Path, only: str = "") -> Iterator[tuple[str, list[str]]]:
-    """(name of a scenario, what is wrong with its replay)."""
-    for scenario, runs in scenarios(path):
-        if only in ("", scenario["scenario"]):
-            yield scenario["scenario"], replay(scenario, runs)
-
-
-def ids() -> list[Any]:
+def recorded_cases() -> list[Any]:
     return [
-        pytest.param(path, scenario["scenario"], id=f"{path.name.removesuffix('.jsonl.gz')}-{scenario['scenario']}")
+        pytest.param(scenario, runs, id=f"{path.name.removesuffix('.jsonl.gz')}-{scenario['scenario']}")
         for path in FILES
-        for scenario, _ in scenarios(path)
+        for scenario, runs in scenarios(path)
     ]
 
 
-@pytest.mark.parametrize(("path", "name"), ids())
-def test_a_recorded_run_happens_again(path: Path, name: str, record_property: Any) -> None:
+@pytest.mark.parametrize(("scenario", "runs"), recorded_cases())
+def test_a_recorded_run_happens_again(scenario: Object, runs: list[Object], record_property: Any) -> None:
     record_property("fidelity", "controllers")
-    ((_, wrong),) = replayed(path, name)
+    wrong = replay(scenario, runs)
     assert not wrong, "\n".join(wrong[:30])
