@@ -42,7 +42,7 @@ def cases(family: str, prefix: str = "public-") -> Iterator[tuple[Object, Object
         yield case["scenario"], case["expected"]
 
 
-@pytest.mark.sampled(1 / 5)
+@pytest.mark.sampled(1 / 4)
 @pytest.mark.parametrize("family", FAMILIES)
 def test_decisions_are_those_of_the_real_scheduler(family: str) -> None:
     pods = 0
