@@ -150,7 +150,8 @@ cdef class NodeResources:
             return 0
         for column in range(self.resource_count):
             if pod_count > 1 and request.amounts[column]:
-                pod_count = min(pod_count, quotient(free_C[column], request.amounts[column]))
+                is_only_one = free_C[column] >> 1 < request.amounts[column]  # as when each Pod takes a whole node; that needs no division
+                pod_count = 1 if is_only_one else min(pod_count, quotient(free_C[column], request.amounts[column]))
         if not request.gpu_milli:
             return pod_count
         # A Pod needs either a share of one GPU, or some whole GPUs.

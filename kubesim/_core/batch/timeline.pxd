@@ -39,6 +39,7 @@ cdef class Timeline:
     cdef int64_t[::1] free_now_C              # scratch space for a copy of what is free on a node now
     cdef int64_t[:, ::1] booked               # one row per reservation and node: a ``Booking``, followed by the reserved amounts
     cdef Py_ssize_t booked_count
+    cdef const int64_t[::1] least_R           # see ``skip_full_nodes``; None without that
     cdef Py_ssize_t kept_count                # the bookings that were taken out of ``booked``, and so outlast ``clear``
 
     cpdef int resize(self) except -1

@@ -53,6 +53,7 @@ cdef class Timeline:
         self.final = final
         self.resources = final.resources
         self.end_ns_P = np.zeros(self.resources.row_P.shape[0], np.int64)
+        self.least_R = None
 
     def __dealloc__(self):
         free_tracks(self.tracks, self.row_count)
@@ -97,6 +98,10 @@ cdef class Timeline:
             self.tracks[row].first_ns = ENDLESS
             self.tracks[row].last_ns = 0
             self.tracks[row].emptiness = OUT_OF_DATE
+
+    def skip_full_nodes(self):
+        """Leave a track as it is if its node is booked, but can take no Pod now. That is right only if no booking outlasts its pass."""
+        self.least_R = np.array([amount_P.min() for amount_P in np.asarray(self.resources.request_PR).T])
 
     def ends(self):
         """Return the sorted pairs (expected end, Pod) of the Pods that have a node and will end."""
@@ -294,6 +299,8 @@ cdef class Timeline:
         booking[0] = Booking(row, start_ns, end_ns)
         fill_amounts(self, booking, request, pod_count)
         self.first_ns = min(self.first_ns, start_ns)
+        if self.least_R is not None and is_full(self, row):
+            booking.end_ns = start_ns
         return change_booking(self, booking, sign=1)
 
     cdef void keep_booked(self) noexcept:
@@ -316,10 +323,20 @@ cdef inline void note_lasting_change(Timeline timeline, Py_ssize_t row) noexcept
         note_node_change(timeline.resources.domains, row)
 
 
+cdef inline bint is_full(Timeline timeline, Py_ssize_t row) noexcept:
+    cdef Py_ssize_t resource
+    for resource in range(timeline.resources.resource_count):
+        if timeline.least_R[resource] > max(timeline.resources.free_NC[row, resource], 0):
+            return True
+    return False
+
+
 cdef inline int change_booking(Timeline timeline, Booking *booking, int64_t sign) except -1:
     cdef Track *track = &timeline.tracks[booking.row]
     track.first_ns = min(track.first_ns, booking.start_ns)
     track.last_ns = max(track.last_ns, booking.start_ns)
+    if booking.end_ns == booking.start_ns:
+        return 0
     change_node(timeline, booking.row, booking.start_ns, booked_amounts(booking), -sign)
     return change_node(timeline, booking.row, booking.end_ns, booked_amounts(booking), sign)
 
