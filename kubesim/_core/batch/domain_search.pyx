@@ -145,18 +145,39 @@ cdef inline int update_future(DomainSearch self, Py_ssize_t domain) except -1:
     if room.future_version == version:
         return 0
     cdef RowList nodes = rows_in(self.domains, &self.unbounded.topology, domain)
-    cdef Py_ssize_t row
+    cdef Py_ssize_t position, row
+    cdef int64_t node_count = 0  # the nodes of a gang are often consecutive and equal, and are then added together
     room.future.count = 0
     room.future.last_ns = 0
-    for row in nodes.rows[: nodes.count]:
-        if self.unbounded.allowed_N[row]:
-            add_node(self, &room.future, row)
+    for position in range(nodes.count):
+        row = nodes.rows[position]
+        node_count += self.unbounded.allowed_N[row] != 0
+        room.future.last_ns = max(room.future.last_ns, self.timeline.tracks[row].last_ns)
+        if node_count and (position + 1 == nodes.count or not are_equal(self, row, nodes.rows[position + 1])):
+            add_nodes(self, &room.future, row, node_count)
+            node_count = 0
     room.future_version = version
     return 0
 
 
-cdef inline int add_node(DomainSearch self, Track *future, Py_ssize_t row) except -1:
-    """Add how many Pods fit on a node at each time to the future of its domain."""
+cdef inline bint are_equal(DomainSearch self, Py_ssize_t row, Py_ssize_t other) noexcept:
+    """Return whether two nodes have the same amounts free at all times."""
+    cdef const Track *track = &self.timeline.tracks[row]
+    cdef const Track *other_track = &self.timeline.tracks[other]
+    cdef Py_ssize_t index, width = self.timeline.width
+    if track.count != other_track.count:
+        return False
+    for index in range(track.count * (width + 1)):
+        if track.changes[index] != other_track.changes[index]:
+            return False
+    for index in range(width):
+        if self.resources.free_NC[row, index] != self.resources.free_NC[other, index]:
+            return False
+    return True
+
+
+cdef inline int add_nodes(DomainSearch self, Track *future, Py_ssize_t row, int64_t node_count) except -1:
+    """Add how many Pods fit at each time on some nodes like one row to the future of their domain."""
     cdef const Track *track = &self.timeline.tracks[row]
     cdef Py_ssize_t index, column, width = self.timeline.width
     cdef int64_t *free_C = &self.timeline.running_free_C[0]
@@ -165,13 +186,12 @@ cdef inline int add_node(DomainSearch self, Track *future, Py_ssize_t row) excep
         free_C[column] = self.resources.free_NC[row, column]
     cdef int64_t count = self.resources.count_on_node(free_C, &self.unbounded)
     if count:
-        add_change(future, INT64_MIN, &count, 1, width=1)
+        add_change(future, INT64_MIN, &count, node_count, width=1)
     for index in range(track.count):
         add_scaled(free_C, change_amounts(track, index, width), 1, width)
         if change := self.resources.count_on_node(free_C, &self.unbounded) - count:
-            add_change(future, change_time(track, index, width), &change, 1, width=1)
+            add_change(future, change_time(track, index, width), &change, node_count, width=1)
             count += change
-    future.last_ns = max(future.last_ns, track.last_ns)
     return 0
 
 

@@ -65,7 +65,10 @@ def check_topologies(trace: Trace) -> None:
     if trace.objects is not None:
         raise topology_error(trace, jobs[0], "but Pods that are given as objects form no gang; expected the jobs of a table")
     size_J = trace.size_J
-    differs_P = (trace.requests_PR != trace.requests_PR[trace.first_pod_J[trace.job_P]]).any(axis=1)
+    differs_P = np.zeros(trace.pod_count, bool)  # from the Pod before it in the same job
+    for amount_P in trace.requests_PR.T:
+        differs_P[1:] |= amount_P[1:] != amount_P[:-1]
+    differs_P[trace.first_pod_J] = False
     is_bad_by_problem = {
         "but its {} Pods start one by one; expected gang to be true": (size_J > 1) & ~trace.gang_J,
         "but its {} Pods make no whole segments; expected a segment size that divides them": size_J % topologies.segment_size_J != 0,

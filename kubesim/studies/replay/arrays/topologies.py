@@ -14,6 +14,7 @@ from kubesim.studies.replay.arrays.supported import Unsupported
 from kubesim.studies.replay.batch.capacity import pod_counts
 from kubesim.studies.replay.batch.domains import count_in_segments
 from kubesim.studies.replay.dispatch import ReplayConfig
+from kubesim.workload.traces.tables import combinations
 from kubesim.workload.traces.topologies import JobTopologies
 from kubesim.workload.traces.trace import NEVER, Trace
 
@@ -43,7 +44,8 @@ def _all_fit_on_empty_nodes(plan: Plan, table: NodeTable, trace: Trace, topologi
     requests_JR = trace.requests_PR[trace.first_pod_J[jobs]]
     size_NC = np.asarray(plan.allocatable_CN).T[: plan.row_count].astype(np.int64)
     domains = [domain_numbers(table, label) for label in topologies.labels]
-    _, first_of_kinds = np.unique(np.column_stack((trace.template_J[jobs], trace.size_J[jobs], requests_JR)), axis=0, return_index=True)
+    amount_numbers = [np.unique(amount_J, return_inverse=True)[1] for amount_J in requests_JR.T]  # ``combinations`` needs small numbers
+    _, first_of_kinds = combinations([trace.template_J[jobs], trace.size_J[jobs], *amount_numbers], len(jobs))
     for job, request_R in zip(jobs[first_of_kinds], requests_JR[first_of_kinds]):
         info = TemplateInfo._make(np.asarray(plan.infos)[plan.info_T[trace.template_J[job]]].tolist())
         allowed_N = np.unpackbits(np.asarray(plan.allowed_MB)[info.mask].view(np.uint8), count=plan.row_count, bitorder="little")
