@@ -4,10 +4,18 @@
 cdef bint fits_in_domains(NodeResources resources, const int64_t *amounts_NC, const UnitRequest *request) noexcept:
     """Do ``NodeResources.fits``."""
     cdef Py_ssize_t row
-    cdef int64_t total = 0
+    cdef int64_t count = 0, total = 0
+    cdef const int64_t *free_C
+    cdef const int64_t *counted_C = NULL  # most questions are about empty nodes, of which many in a row are equal
     clear_room(resources.domains)
     for row in request.partition.rows[: request.partition.row_count]:
-        total += add_node_room(resources, row, amounts_NC + row * resources.width, request)
+        free_C = amounts_NC + row * resources.width
+        if not request.allowed_N[row]:
+            continue
+        if counted_C == NULL or not (is_within(free_C, counted_C, resources.width) and is_within(counted_C, free_C, resources.width)):
+            count = resources.count_on_node(free_C, request)
+            counted_C = free_C
+        total += add_room(resources.domains, &request.topology, row, count)
         if total >= request.count:
             return True
     return False
