@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -174,3 +175,10 @@ def test_a_condition_may_use_the_fixtures_clients(kubesim):
     kubesim.close()
     with pytest.raises(RuntimeError, match="the server is closed"):
         kubesim.cluster.list("Pod")
+
+
+def test_a_call_of_the_cluster_changes_threads_once(kubesim):
+    with patch.object(kubesim, "wait", wraps=kubesim.wait) as wait:
+        assert kubesim.cluster.list("Pod", selector="app=web") == []
+        assert kubesim.cluster.now
+    assert wait.call_count == 2

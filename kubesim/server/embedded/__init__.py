@@ -152,8 +152,7 @@ class Embedded:
 
     def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a function in the server's thread and return what it returns."""
-        # In these two cases, the server's loop is blocked until the caller returns, so the function must run directly.
-        if threading.current_thread() is self._thread or self._is_called_by_spawned_function():
+        if self._blocks_server():
             return function(*arguments, **options)
 
         async def run_in_loop() -> T:
@@ -165,6 +164,23 @@ class Embedded:
             return result
 
         return self.wait(run_in_loop())
+
+    def _blocks_server(self) -> bool:
+        """Whether the server's loop is blocked until the caller returns, so that a function must run directly."""
+        return threading.current_thread() is self._thread or self._is_called_by_spawned_function()
+
+    def _with_cluster(self, function: Callable[[Cluster], T]) -> T:
+        """Like ``call``, for a function of the cluster. It sees the present time, and an operator's failure is raised before it runs."""
+        if self._blocks_server():
+            return function(self._process.cluster)
+
+        def run_now() -> T:
+            self._process.driver.wake()  # a clock in real time stands still between events
+            return function(self._process.cluster)
+
+        if self.is_running:
+            self._check_operators()
+        return self.call(run_now)
 
     @property
     def _has_controllers(self) -> bool:

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 from functools import partial
+from operator import attrgetter, methodcaller
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, Self
 
 from kubesim.cluster.cluster import Cluster
@@ -39,9 +41,15 @@ class ClusterInThread(_ClusterMethods):
     run_for = advance  # type: ignore[assignment]  # it shows no progress
 
     def __getattr__(self, name: str) -> Any:
-        served = self._served
-        value = served.call(getattr, served._cluster, name)
+        # A change of threads costs more than most reads, so a method is looked up together with its call.
+        if isinstance(getattr(Cluster, name, None), FunctionType):
+            return partial(self._call_method, name)
+        value = self._served._with_cluster(attrgetter(name))
         return partial(self._call_in_thread, value) if callable(value) else value
+
+    def _call_method(self, name: str, /, *arguments: Any, **options: Any) -> Any:
+        result = self._served._with_cluster(methodcaller(name, *arguments, **options))
+        return self if isinstance(result, Cluster) else result
 
     def _call_in_thread(self, method: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
         result = self._served.call(method, *arguments, **options)
