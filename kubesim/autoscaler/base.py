@@ -27,6 +27,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import format_duration
 from kubesim.scheduler.state import CLASS_RESOURCE_PREFIX
 from kubesim.types import Object
+from kubesim.workload.nodes import HOSTNAME
 
 INTERRUPTED = "spot interruption"
 # The reasons for keeping a node that mean that the autoscaler only waits before it may remove the node.
@@ -123,6 +124,10 @@ class Autoscaler(AutoscalerBase, ABC):
     @abstractmethod
     def is_too_slow(self, offering: Offering) -> bool:
         """Return whether each node of an offering is abandoned, or expires, before it can run a Pod."""
+
+    def may_give_label(self, offering: Offering, key: str, value: str) -> bool:
+        """Return False if no new node of an offering will have a label."""
+        return key == HOSTNAME or labels_of(offering.template.node).get(key) == value
 
     def interrupt(self, node: Node, notice_ns: int) -> None:
         """Handle a spot interruption: the cloud terminates the node after ``notice_ns``."""

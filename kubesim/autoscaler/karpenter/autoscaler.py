@@ -244,6 +244,12 @@ class Karpenter(Autoscaler):
             return True
         return all(each.pool.expire_after_ns <= offering.provision_time_ns for each in self.state.catalogues)
 
+    def may_give_label(self, offering: Offering, key: str, value: str) -> bool:
+        """A NodePool adds its own labels, and Karpenter and the provider add some with a prefix."""
+        pools = self.state.node_pools.values()
+        is_of_node_pool = any(key in pool.labels or any(each.key == key for each in pool.requirements) for pool in pools)
+        return is_of_node_pool or "/" in key or super().may_give_label(offering, key, value)
+
     def _launch_timeout(self, offering: Offering, pool: NodePool) -> tuple[int, Callable[[], object]]:
         """Return after how long a launch is abandoned, and what to call then. A node's age counts from its launch, as a NodeClaim's."""
         if pool.expire_after_ns >= REGISTRATION_NS_MAX or not self.removes_healthy_nodes:

@@ -1,7 +1,7 @@
 """Estimate how much capacity a node autoscaler can still add, so that a batch queue knows whether a job should wait for new nodes.
 
 A *pool* is a group of nodes with a maximum count. An *offering* is one type of node that can be launched in a pool. The amounts are upper
-bounds, since they ignore selectors, DaemonSets and the autoscaler's own limits.
+bounds, since they ignore affinity, taints, DaemonSets and the autoscaler's own limits.
 
 The suffix of an array's name gives its dimensions: L pools, R resources.
 """
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from kubesim.api.resources import PODS, node_amounts
-from kubesim.scheduler.state import Ints
+from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.nodes import QueueNodes
 
 if TYPE_CHECKING:
@@ -52,6 +52,14 @@ class PoolRoom:
             sizes = Counter(offering.pool.name for offering in offerings if offering)
             self._missing_L = np.array([max(pool.max - sizes[pool.name], 0) for pool in self._pools], np.int64)
         return self._missing_L
+
+    def selected_L(self, selector: dict[str, str]) -> Bools:
+        """Return whether a new node of each pool may match a Pod's ``nodeSelector``."""
+        names = set()
+        for offering in self.autoscaler.cloud.offerings:
+            if all(self.autoscaler.may_give_label(offering, key, value) for key, value in selector.items()):
+                names.add(offering.pool.name)
+        return np.array([pool.name in names for pool in self._pools], bool)
 
     @property
     def is_growing(self) -> bool:
