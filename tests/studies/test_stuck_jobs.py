@@ -32,17 +32,53 @@ def replay_in_each_way(jobs, nodes=NODE, **options):
     return results
 
 
-def test_jobs_that_were_given_up_do_not_take_the_room_that_is_made_for_others():
+def test_jobs_that_were_kept_out_do_not_take_the_room_that_is_made_for_others():
     jobs = jobs_of((0, None, 8), (10, None, 2), (20, None, 2), (30, 100, 3), (30, 100, 3))
     results = replay_in_each_way(jobs, queue=SJF)
-    assert results.jobs["started"] == [0, 30, None, 30, 30]
+    assert results.jobs["started"] == [0, None, None, 30, 30]  # the suspended service blocks the two behind it
     assert results.jobs["ended"][3:] == [130, 130]
 
 
-def test_a_job_that_was_given_up_keeps_its_pod_and_starts_in_free_room():
-    results = replay_in_each_way(jobs_of((0, None, 8), (10, None, 2), (30, 100, 3)), queue=SJF)
+def test_a_job_that_was_kept_out_keeps_its_pod_and_its_place():
+    jobs = jobs_of((0, None, 8), (10, 50, 2), (30, None, 3), priority=[1, 0, 2])
+    results = replay_in_each_way(jobs, queue=SJF)
     attempts = [(pod["created"], pod["bound"], pod["ended"], pod["wait_reason"]) for pod in results.pods if pod["cpu"] == 2]
-    assert attempts == [(10, 30, 130, "Insufficient cpu"), (130, None, None, "Insufficient cpu")]
+    assert attempts == [(10, 30, 80, "Insufficient cpu")]
+
+
+@pytest.mark.parametrize("node_count", [1, 50])
+def test_a_blocking_queue_that_suspends_skips_a_job_that_services_keep_out(node_count):
+    services = [(0, None, 6)] * node_count
+    jobs = jobs_of(*services, (1, 100, 1), (2, 10, 4), (3, 10, 1))
+    results = replay_in_each_way(jobs, [{"count": node_count, "cpu": 8, "memory_gib": 8}], queue=BatchQueue(suspend=True))
+    assert results.jobs["started"][node_count:] == [1, None, 3]
+
+
+@pytest.mark.parametrize("queue", ["fifo", BatchQueue(suspend=True)], ids=["fifo", "suspend"])
+def test_a_gang_waits_for_a_cordoned_node_if_it_may_displace_the_service_on_the_other(queue):
+    nodes = [{"name": name, "cpu": 4, "memory_gib": 8} for name in "ab"]
+    jobs = jobs_of((1, None, 3), (2, 10, 4), (3, 100, 1), priority=[0, 9, 9], instances=[1, 2, 1], gang=[True] * 3)
+    faults = [{"fault": "cordon-node", "node": "b", "at": "0s", "duration": "50s"}]
+    assert kubesim.replay(jobs, nodes, queue=queue, faults=faults).jobs["started"] == [1, 50, 60]
+
+
+@pytest.mark.parametrize("autoscaler", ["cluster-autoscaler", "karpenter"])
+def test_a_job_does_not_wait_for_new_nodes_that_would_lack_its_label(autoscaler):
+    jobs = jobs_of((0, 10, 1), (5, 10, 1), node_selector=["pool=none", ""])
+    assert kubesim.replay(jobs, NODE, queue="fifo", autoscaler=autoscaler).jobs["started"] == [None, 5]
+
+
+def test_a_job_waits_for_a_new_node_that_has_its_label():
+    jobs = jobs_of((0, 10, 1), (5, 10, 1), node_selector=["pool=new", ""])
+    pool = {"name": "more", "price": 1, "max": 1, "labels": {"pool": "new"}, "allocatable": {"cpu": 4, "memory": "16Gi"}}
+    first, second = kubesim.replay(jobs, NODE, queue="fifo", autoscaler="cluster-autoscaler", pools=[pool]).jobs["started"]
+    assert 60 < first <= second
+
+
+@pytest.mark.parametrize("rank", [None, lambda jobs, now: jobs.arrival], ids=["built-in", "function"])
+def test_a_job_that_follows_one_of_no_duration_joins_the_decision_under_way(rank):
+    jobs = jobs_of((0, 10, 8), (1, 0, 1), (2, 50, 7), (3, 50, 7), name=list("abcd"), after=["", "", "b", ""])
+    assert replay_in_each_way(jobs, queue=BatchQueue(rank=rank, blocking=False)).jobs["started"] == [0, 10, 10, 60]
 
 
 def test_a_job_that_was_given_up_takes_free_room_at_its_place_in_the_order():
@@ -160,12 +196,13 @@ def test_a_later_interval_still_suspends_a_job_at_rest():
 @pytest.mark.parametrize(
     ("jobs", "node_count"),
     [
-        (jobs_of((0, None, 3), (10, None, 3), (30, None, 3), instances=[3, 2, 2]), 2),
-        (jobs_of((0, None, 2), (0, None, 3), (0, 300, 4), instances=[3, 2, 3]), 3),
+        (jobs_of((0, None, 2), (0, 300, 2), (20, None, 5), (20, 300, 3), instances=[1, 2, 2, 2]), 2),
+        (jobs_of((0, None, 4), (0, None, 5), (10, None, 4), instances=[3, 1, 3]), 3),
     ],
-    ids=["at an arrival", "at the start"],
+    ids=["a job that ends", "only services"],
 )
 def test_a_late_scheduler_does_not_keep_the_queue_suspending_jobs(jobs, node_count):
+    """Each suspension makes the scheduler retry the job of 5 CPUs, which fits nowhere."""
     nodes = [{"name": f"n{index}", "cpu": 4, "memory_gib": 8} for index in range(node_count)]
     queue = BatchQueue(rank=lambda jobs, now: jobs.running * 1.0, suspend=True)
     results = kubesim.replay(jobs, nodes, queue=queue, scheduler_config=SchedulerConfig(cycle_ns=1_000_000), until="35s")

@@ -27,7 +27,7 @@ cdef class Demand:
 
     cdef Jobs jobs
     cdef NodeResources resources
-    cdef FinalRoom final            # None if the queue suspends
+    cdef FinalRoom final
     cdef Order order
     cdef Quota quota                # a copy, on which the waiting jobs are charged as if they started; None without quotas
     cdef bint blocking              # a job that cannot start holds back the later ones
@@ -56,7 +56,8 @@ cdef class Demand:
         self.charge_running_jobs()
         self.order.list_all()
         while self.jobs.queued_count and (job := self.order.take()) >= 0:
-            if self.final is not None and keeps_out(self.final, self.jobs.next_queued(job, start=0)):
+            unit = self.jobs.next_queued(job, start=0)  # the order of a queue that suspends has the running jobs too
+            if unit >= 0 and keeps_out(self.final, unit):
                 continue
             if self.quota is None or (self.quota.owner_J[job] not in held_owners and self.admit(job)):
                 has_room = self.add_job(job, units)

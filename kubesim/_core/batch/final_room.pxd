@@ -13,6 +13,7 @@ cdef class FinalRoom:
     cdef const uint8_t[::1] preempts_J  # whether the scheduler may preempt for the job
     cdef Quota quota                    # a copy, on which only the jobs with an endless Pod are charged; None without quotas
     cdef set pods                       # the endless Pods
+    cdef set later_pods                 # if the queue suspends, those that come after the tested unit in its order; otherwise None
     cdef dict pod_counts                # with quotas: by job, how many of those it has
     cdef int64_t[:, ::1] free_NC        # see ``room_NC``
     cdef int64_t layout_version         # that of ``resources`` for which ``free_NC`` holds
@@ -24,6 +25,7 @@ cdef class FinalRoom:
 
     cdef int add(self, Py_ssize_t pod) except -1
     cdef int remove(self, Py_ssize_t pod) except -1
+    cdef int set_later_pods(self, set pods) except -1
     cdef const int64_t *room_NC(self) except NULL
     cdef bint admits(self, Py_ssize_t job) noexcept
     cdef bint will_fit(self, Py_ssize_t unit) except -1

@@ -3,7 +3,8 @@
 This is the batch queue's one test of whether a *unit* (a gang, or one Pod of any other job) can ever start. For example, a service holds 6
 of 8 CPUs for ever. A job of 4 is then *kept out*: it gets no reservation, and holds back no other job.
 
-A Pod is *endless* if it will never end. With backfilling, so is one whose end cannot be foreseen.
+A Pod is *endless* if it will never end. With backfilling, so is one whose end cannot be foreseen. The endless Pods that a unit may preempt
+or suspend are its *victims*, and do not keep it out.
 """
 
 cimport cython
@@ -41,8 +42,21 @@ cdef class FinalRoom:
         if pod in self.pods:
             self.pods.remove(pod)
             self.leaver_count += 1
+            if self.later_pods is not None:
+                self.later_pods.discard(pod)
             count_pod(self, pod, change=-1)
         return 0
+
+    cdef int set_later_pods(self, set pods) except -1:
+        """In a queue that suspends, name the victims of the units that are tested next."""
+        if pods != self.later_pods:
+            self.later_pods = pods
+            self.kept_out.clear()
+        return 0
+
+    def staying_pods(self, Py_ssize_t unit):
+        """Return the endless Pods that are not a unit's victims."""
+        return list(self.pods - victims_of(self, self.resources.jobs.job_P[unit]))
 
     cdef const int64_t *room_NC(self) except NULL:
         """Return what the endless Pods leave of each node."""
@@ -65,7 +79,7 @@ cdef class FinalRoom:
         return self.admits(self.resources.jobs.job_P[unit]) and holds(self.resources, self.room_NC(), unit, &lower)
 
     cdef bint leaves_chance(self, Py_ssize_t unit) except -1:
-        """As ``will_fit``, but the unit also gets the room of the endless Pods that it may preempt."""
+        """As ``will_fit``, but the unit also gets the room of its victims."""
         cdef NodeResources resources = self.resources
         if self.will_fit(unit):
             return True
@@ -93,7 +107,7 @@ cdef class FinalRoom:
         if self.leaves_chance(unit):
             return False
         cdef bint may_get_nodes = self.lacks_nodes_for is not None and self.admits(job)
-        if may_get_nodes and not self.lacks_nodes_for(unit, list(self.pods - victims_of(self, job))):
+        if may_get_nodes and not self.lacks_nodes_for(unit, self.staying_pods(unit)):
             return False
         self.kept_out.add(unit)
         return True
@@ -117,8 +131,10 @@ cdef inline int add_usage(NodeResources resources, int64_t *room_NC, Py_ssize_t 
 
 
 cdef set victims_of(FinalRoom self, Py_ssize_t job):
-    """Return the endless Pods that a job may preempt. A job that lacks its quota, or has to borrow, preempts none."""
+    """Return a job's victims. A job that lacks its quota, or has to borrow, preempts none."""
     cdef Py_ssize_t pod
+    if self.later_pods is not None:
+        return self.later_pods
     cdef const int64_t[::1] priority_J = self.resources.jobs.priority_J
     if not self.preempts_J[job] or (self.quota is not None and not self.quota.is_within_own(job)):
         return set()

@@ -10,7 +10,7 @@
 cdef class ForbiddenUnits:
     cdef JobFeed player
     cdef Strategy strategy
-    cdef FinalRoom final       # None if the queue suspends
+    cdef FinalRoom final       # None for an allocator
     cdef dict units            # each forbidden unit -> ``change_count`` when it was given up
     cdef set kept_out          # those to which endless Pods leave no chance
     cdef int64_t gain_version  # that of ``final`` when they were last tested
@@ -58,7 +58,7 @@ cdef class ForbiddenUnits:
         cdef list units = []
         if len(self.units) > len(self.kept_out):
             for unit, change_count in self.units.items():
-                if change_count == self.change_count or unit in self.kept_out:
+                if change_count == self.change_count or unit in self.kept_out or self.strategy.jobs.state_P[unit] == WAITING:
                     continue
                 if self.is_present(unit) and self.strategy.fit.fits_now(unit):
                     units.append(unit)

@@ -39,6 +39,7 @@ FLAGS = {
     "has_other_pods": lambda: replaced(start, "NodeInterference", with_other_pods, needs_general_loop=True),
     "needs_scheduler": lambda: replaced(assembly, "_has_other_filters", lambda *_: True, needs_general_loop=True),
     "does_model_matter": lambda: replaced(assembly, "_does_model_matter", lambda *_: True),
+    "may_work_begin_late": lambda: replaced(assembly, "_may_work_begin_late", lambda *_: True),
     "is_eager": lambda: replaced(assembly, "_is_model_eager", lambda *_: True),
     "no merging": lambda: replaced(NodeCapacity, "merge_into_slots", lambda *_: False),
     "no indexes": plain_search,

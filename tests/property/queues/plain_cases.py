@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import kubesim
 from kubesim.scheduler import ScalarPlugin, Scope
-from tests.property.queues.plain_queue import QUEUES, Outage
+from tests.property.queues.plain_queue import QUEUES, Outage, Srtf
 from tests.property.queues.plain_room import WHOLE, Job, Node, Quotas
 from tests.property.queues.scenes import Difference
 
@@ -43,7 +43,7 @@ class Case(NamedTuple):
 
 def draw_case(seed, queue=None, kind=None, features=None):
     rng = Random(seed)
-    queue = queue or rng.choice([*QUEUES, "backfill", "conservative"])
+    queue = queue or _draw_queue(rng, seed)
     kind = kind or rng.choice(list(ODD_CHANCES))
     if features is None:
         features = {name for name, chance in CHANCES.items() if rng.random() < chance}
@@ -62,8 +62,14 @@ def draw_case(seed, queue=None, kind=None, features=None):
     if "filters" in features:
         user_code.append(rng.choice(["filters", "lasting filters"]))
     if "racks" in features:
-        nodes, jobs = _with_racks(rng, nodes, jobs, may_preempt=queue != "srtf")
+        nodes, jobs = _with_racks(rng, nodes, jobs, may_preempt=not issubclass(QUEUES[queue], Srtf))
     return Case(queue, nodes + [Node(1)] * ("spare" in features), jobs, outages, quotas, tuple(user_code))
+
+
+def _draw_queue(rng, seed):
+    """The unnamed queue draws numbers of its own, so that named seeds keep their cases."""
+    queue = rng.choice(["fifo", "sjf", "backfill", "conservative", "srtf", "backfill", "conservative"])
+    return "suspending fifo" if queue == "srtf" and Random(f"blocking {seed}").random() < 0.5 else queue
 
 
 def _draw_jobs(rng, kind, features):
@@ -222,7 +228,8 @@ def arguments_of(case):
         "scheduler_plugins": [PLUGINS[name] for name in case.user_code if name in PLUGINS],
         "policy": "policy" in case.user_code and no_choice,
     }
-    options = {"queue": case.queue, "tie_break": "first", "scheduler_config": EQUAL_SCORES}
+    queue = kubesim.BatchQueue(suspend=True) if case.queue == "suspending fifo" else case.queue
+    options = {"queue": queue, "tie_break": "first", "scheduler_config": EQUAL_SCORES}
     return rows, nodes, options | {name: value for name, value in optional.items() if value}
 
 

@@ -343,6 +343,7 @@ class Srtf(Queue):
         order = sorted(self.present(), key=self.key)
         later = {job: self.running[job] for job in order if job in self.running}
         kept = {}
+        self.is_blocked = False
         for may_borrow in self.traversals():
             for job in list(order):
                 if self.quotas.admit(job, kept, may_borrow):
@@ -350,13 +351,18 @@ class Srtf(Queue):
                     old = later.pop(job, None)
                     if hold := self.keep_slots(job, old, kept) if self.counts_slots else self.keep_nodes(job, old, kept, later):
                         kept[job] = hold
+                    elif self.blocks(job, kept):
+                        self.is_blocked = True
         suspended = [job for job, hold in self.running.items() if kept.get(job) is not hold]
         for job in suspended:
             self.done[job] += self.now - self.running[job].start
         self.evict(suspended)
-        for job, hold in kept.items():
-            if job not in self.running:
-                self.start(job, hold.pods)
+        starting = [job for job in kept if job not in self.running]
+        for job in starting:
+            self.start(job, kept[job].pods)
+        return self.is_blocked and any(job.limit == inf for job in starting)  # it may keep the blocking job out
+
+    def blocks(self, job, kept):
         return False
 
     def keep_slots(self, job, old, kept):
@@ -364,7 +370,7 @@ class Srtf(Queue):
         free = self.free_slots(job, kept)
         if old and self.slots_of(job, old) <= max(free, 0):
             return old
-        return Hold(self.now) if job.pods <= free else None
+        return Hold(self.now) if job.pods <= free and not self.is_blocked else None
 
     def keep_nodes(self, job, old, kept, later):
         """A job stays if it still fits. Otherwise count the last jobs as gone until it fits, and take the first nodes with room."""
@@ -372,6 +378,8 @@ class Srtf(Queue):
             room = self.fitting(job, pods_of(kept))
             if all(count <= room[node] for node, count in Counter(pod.node for pod in old.pods).items() if node in self.open):
                 return old
+        if self.is_blocked:
+            return None
         for count in range(len(later), -1, -1):
             room = self.fitting(job, pods_of(kept | dict(list(later.items())[:count])))
             if self.holds(job, room):
@@ -379,4 +387,14 @@ class Srtf(Queue):
         return None
 
 
-QUEUES = {"fifo": Fifo, "sjf": Sjf, "backfill": Backfill, "conservative": Conservative, "srtf": Srtf}
+class SuspendingFifo(Srtf):
+    """No job starts behind one that does not fit, unless the endless jobs before that one keep it out."""
+
+    key = Queue.key
+
+    def blocks(self, job, kept):
+        endless = {other: hold for other, hold in kept.items() if other.limit == inf and self.running.get(other) is hold}
+        return self.fits(job, pods_of(endless), job.nodes)
+
+
+QUEUES = {"fifo": Fifo, "sjf": Sjf, "backfill": Backfill, "conservative": Conservative, "srtf": Srtf, "suspending fifo": SuspendingFifo}
