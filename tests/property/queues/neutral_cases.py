@@ -4,7 +4,7 @@ from itertools import zip_longest
 from random import Random
 from typing import NamedTuple
 
-from tests.property.queues.neutral_changes import CHANGES, LATE, Change, Pair
+from tests.property.queues.neutral_changes import CHANGES, LATE, Change, Pair, sets
 from tests.property.queues.scenes import Difference, draw_scene, runs_of, smaller_scenes
 from tests.property.studies.replay_cases import Case
 
@@ -19,7 +19,10 @@ class NeutralCase(NamedTuple):
 
     def pair(self, name):
         """Return the scenes without and with a change, or None if it does not apply."""
-        changed = CHANGES_BY_NAME[name].apply(self.scene, Random(f"{name} {self.seed}"))
+        change = CHANGES_BY_NAME[name]
+        if sets(self.scene, *change.unless.split()):
+            return None
+        changed = change.apply(self.scene, Random(f"{name} {self.seed}"))
         return Pair(self.scene, changed) if isinstance(changed, Case) else changed
 
     def __str__(self):

@@ -31,11 +31,15 @@ class Pair(NamedTuple):
 
 
 class Change(NamedTuple):
-    """``options`` names what it gives a neutral value: arguments of ``replay``, and fields such as "BatchQueue.rank"."""
+    """``options`` names what it gives a neutral value: arguments of ``replay``, and fields such as "BatchQueue.rank".
+
+    ``unless`` names the options beside which it has an effect.
+    """
 
     apply: Callable
     options: str = ""
     weight: float = 1
+    unless: str = ""
 
 
 class NoChange(NamedTuple):
@@ -70,14 +74,14 @@ def with_job(scene, job):
     return scene._replace(jobs=[*scene.jobs, {**scene.jobs[0], "name": f"added{len(scene.jobs)}", **job}])
 
 
-def setting(weight=1, **options):
+def setting(weight=1, unless="", **options):
     """Return the change that gives some options to a scene that lacks them."""
 
     def apply(scene, rng):
         return None if sets(scene, *options) else given(scene, **options)
 
     apply.__name__ = f"set_{'_and_'.join(options)}"
-    return Change(apply, " ".join(options), weight)
+    return Change(apply, " ".join(options), weight, unless)
 
 
 def sets(scene, *options):
@@ -372,9 +376,9 @@ def after_ended_jobs(scene, rng):
 
 
 def cancelled_after_the_end(scene, rng):
-    """A job that ends in the instant of its cancellation is not cancelled."""
+    """A job that ends in the instant of its cancellation is not cancelled. A column of floats has nanoseconds only below ``LATE``."""
     ends = {row["name"]: row["completion"] for row in kubesim.replay(scene.jobs, scene.nodes, **scene.options).jobs if row["running"]}
-    late = {name: round(end + rng.choice([0, 0.5, LATE]), 9) for name, end in ends.items() if end is not None}
+    late = {name: round(end + rng.choice([0, 0.5, LATE / 2]), 9) for name, end in ends.items() if end is not None}
     return with_cells(scene, lambda job: {"cancel_after": late.get(job["name"])})
 
 
@@ -565,40 +569,42 @@ def other_version(scene, rng):
     return None if has(scene, "priority") or not queue_of(scene) else given(scene, kubernetes_version="1.37")
 
 
+# An autoscaler sees every node and every pending Pod, groups the Pods by their selectors, and has pools that no change adapts.
+# With a latency, a filter that refuses a node lets a job start only once the scheduler has seen an end.
 CHANGES = [
     Change(early_fault, "faults", 3),
     Change(late_fault, "faults", 2),
     Change(nested_faults, "faults", 2),
-    Change(faults_of_a_useless_node, "faults", 2),
-    Change(useless_nodes, "nodes"),
-    Change(cordoned_node, "nodes faults"),
-    Change(autoscaler_at_its_limit, "autoscaler pools autoscaler_options", 0.5),
-    Change(overcommitted_halves, "overcommit", 0.3),
+    Change(faults_of_a_useless_node, "faults", 2, unless="autoscaler"),
+    Change(useless_nodes, "nodes", unless="autoscaler"),
+    Change(cordoned_node, "nodes faults", unless="autoscaler"),
+    Change(autoscaler_at_its_limit, "autoscaler pools autoscaler_options", 0.5, unless="autoscaler"),
+    Change(overcommitted_halves, "overcommit", 0.3, unless="autoscaler"),
     Change(idle_plugin, "scheduler_plugins", 4),
     Change(idle_extender, "scheduler_config extender_transport", RARE),
     Change(filter_of_an_ended_job, "scheduler_plugins"),
-    Change(refused_node, "nodes scheduler_plugins"),
+    Change(refused_node, "nodes scheduler_plugins", unless="autoscaler watch_latency"),
     Change(filter_for_selector, "scheduler_plugins", 4),
     Change(marked_score, "score", 2),
     setting(2, policy=no_choice),
     setting(speed=speed_of_one),
     Change(odd_job_that_has_ended, "trace", 2),
     Change(late_job, "trace", 2),
-    Change(jobs_that_fit_nowhere, "trace", 2),
-    Change(selector_of_all_nodes, "trace"),
-    Change(topology_of_one_domain, "trace", 3),
+    Change(jobs_that_fit_nowhere, "trace", 2, unless="autoscaler"),
+    Change(selector_of_all_nodes, "trace", unless="autoscaler"),
+    Change(topology_of_one_domain, "trace", 3, unless="autoscaler"),
     Change(other_priorities, "trace"),
     Change(other_owners, "trace BatchQueue.weights"),
     Change(exact_limits, "trace"),
-    Change(ample_resource, "trace nodes"),
+    Change(ample_resource, "trace nodes", unless="autoscaler"),
     Change(after_ended_jobs, "trace"),
     Change(cancelled_after_the_end, "trace", 2),
     Change(job_cancelled_on_arrival, "trace"),
     Change(gangs_of_one, "trace"),
     Change(separate_jobs, "trace", 3),
     Change(shifted, "trace", 0.5),
-    Change(stretched, "trace BatchQueue.interval BatchQueue.half_life", 0.5),
-    Change(doubled_amounts, "trace nodes quotas", 0.5),
+    Change(stretched, "trace BatchQueue.interval BatchQueue.half_life", 0.5, unless="autoscaler watch_latency"),
+    Change(doubled_amounts, "trace nodes quotas", 0.5, unless="autoscaler"),
     Change(twice_the_load_of_half, "load", 0.3),
     Change(fractions_of_a_machine, "columns machine", 0.3),
     Change(late_end, "until", 0.5),
@@ -606,7 +612,7 @@ CHANGES = [
     Change(unpaid_restart_cost, "restart_cost", 0.5),
     setting(0.5, restart_cost=no_cost),
     Change(unused_loss_of_progress, "keep_progress", 0.5),
-    Change(stated_latency, "watch_latency", 0.3),
+    Change(stated_latency, "watch_latency", 0.3, unless="watch_latency"),
     Change(ample_quotas, "quotas borrowing", 2),
     Change(quota_for_node, "quotas"),
     Change(rank_function, "queue BatchQueue.rank"),
@@ -621,7 +627,7 @@ CHANGES = [
     Change(all_retries, "backlog", 0.5),
     setting(0.3, trace_format="table", limit=10**6),
     setting(0.3, window="0..", warm_start=True),
-    setting(0.3, zones=1, feature_gates={"DRAExtendedResource": False}),
+    setting(0.3, unless="autoscaler", zones=1, feature_gates={"DRAExtendedResource": False}),
     setting(0.2, start_time="2030-06-01T12:00:00Z"),
     setting(0.2, start_ns=1_800_000_000 * SECOND),
     setting(0.2, images=["*"], proxy_mode="ipvs", balancing="source-hash", outage_errors="upstream", timeline_entries_max=0),

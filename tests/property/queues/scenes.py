@@ -18,6 +18,8 @@ CHANCES = {
     "faults": 0.2, "checkpoints": 0.1, "restarts": 0.15, "speed": 0.06, "score": 0.15, "policy": 0.12, "plugin": 0.08, "packing": 0.08,
     "interval": 0.08, "seeded": 0.3,
 }  # fmt: skip
+LATENCY_CHANCE = 0.08
+AUTOSCALER_CHANCE = 0.05
 NAMED_QUEUES = {
     "fifo": BatchQueue(),
     "sjf": BatchQueue(rank="sjf"),
@@ -79,9 +81,19 @@ def draw_scene(seed):
     scene = Case(jobs, nodes, {"queue": rng.choice(QUEUES), **_draw_options(rng, features, jobs, nodes)})
     if "interval" in features and queue_of(scene):
         scene.options["queue"] = queue_of(scene)._replace(interval=rng.choice([30, 70]))
-    if "endless" in features and features & {"interval", "faults"}:
+    _draw_surroundings(Random(f"surroundings {seed}"), scene)
+    if "endless" in features and (features & {"interval", "faults"} or "autoscaler" in scene.options):
         scene.options["until"] = 3000  # the end of the run would otherwise cut off later rounds and faults
     return scene
+
+
+def _draw_surroundings(rng, scene):
+    """Give some queues a watch latency or an autoscaler. These draw numbers of their own, so that named seeds keep their scenes."""
+    if queue_of(scene) and rng.random() < LATENCY_CHANCE:
+        scene.options["watch_latency"] = rng.choice(["1ms", "1s"])
+    elif queue_of(scene) and rng.random() < AUTOSCALER_CHANCE:
+        pool = {"name": "more", "price": 1, "max": 2, "allocatable": {"cpu": 4, "memory": "16Gi"}}
+        scene.options.update(autoscaler="cluster-autoscaler", pools=[pool])
 
 
 def runs_of(scene):
