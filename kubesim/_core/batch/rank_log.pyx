@@ -5,7 +5,7 @@ A run that takes jobs through ``submit`` sometimes starts a new array loop, whic
 Only the order of a result matters, and that changes little from call to call. So the log keeps the order as a linked list, and records
 the links that each call has changed. If the order A B C D becomes A C D E, it records "A is followed by C", "D by E" and "E by none".
 
-The log has an entry for each call. It begins with the index of the set of *holdings* that the call has read, since those decide whether
+The log has an entry for each call. It begins with the bits of the *holdings* that the call has read, since those decide whether
 the queue calls again (sorter.pxi). Pairs of a job and its successor follow, and then END. Array suffixes: J jobs, Q the ranked jobs.
 """
 
@@ -13,7 +13,7 @@ cimport cython
 from libc.stdint cimport int32_t
 
 from kubesim._core.batch.order cimport RankedOrder
-from kubesim._core.batch.ranking cimport Ranked
+from kubesim._core.batch.ranking cimport HoldingSet, Ranked
 from kubesim._core.batch.strategy cimport Strategy
 
 from array import array
@@ -32,18 +32,16 @@ cdef class RankLog:
 
     cdef object entries
     cdef Py_ssize_t position       # where the entry for the next call begins; at the end of ``entries``, the function is called
-    cdef list holdings_sets        # the distinct sets of holdings that calls have read
     cdef int32_t[::1] successor_J  # indexed by job + 1, so that NO_JOB has an item too
     cdef bint is_entry_open        # whether the last entry still lacks its links, which are known once the queue has sorted
     cdef object state              # the ``QueueState`` that the function gets in all loops, since it may keep that
 
     # These belong to the current loop:
     cdef RankedOrder order
-    cdef set holdings_read
+    cdef HoldingSet holdings_read
 
     def __init__(self):
         self.entries = array("i")
-        self.holdings_sets = []
 
     def take_over(self, Strategy strategy not None, state not None):
         """Follow the rankings of a new loop, and rewind the log. ``state`` is that loop's ``QueueState``."""
@@ -73,9 +71,7 @@ cdef class RankLog:
 
     def end_call(self):
         """Begin the entry of a call that has returned."""
-        if self.holdings_read not in self.holdings_sets:
-            self.holdings_sets.append(self.holdings_read.copy())
-        self.entries.append(self.holdings_sets.index(self.holdings_read))
+        self.entries.append(self.holdings_read.bits)
         self.position += 1
         self.is_entry_open = True
 
@@ -104,7 +100,7 @@ cdef class RankLog:
     def repeat_entry(self, jobs, now):
         """Read the next entry, and return keys that give the recorded order."""
         cdef Py_ssize_t job
-        self.holdings_read |= self.holdings_sets[self.entries[self.position]]
+        self.holdings_read.bits |= <int> self.entries[self.position]
         self.position += 1
         while self.entries[self.position] != END:
             job = self.entries[self.position]
