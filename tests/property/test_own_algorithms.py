@@ -69,6 +69,7 @@ def all_points():
     return {*NUMPY_POINTS, *SCALAR_POINTS, "normalize", *verbs, *functions}
 
 
+@pytest.mark.slow
 def test_the_cases_reach_every_extension_point():
     points_reached.clear()
     wanted = all_points() - NOT_DRAWN.keys()

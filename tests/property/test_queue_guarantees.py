@@ -116,6 +116,7 @@ def test_a_queue_keeps_its_guarantees_in_a_cluster(feature, seed):
     check_case(draw_case(seed, always=[feature]))
 
 
+@pytest.mark.sampled(1 / 2)
 @pytest.mark.parametrize("name", THEMES)
 @for_seeds(7)
 def test_a_queue_keeps_its_guarantees_in_rare_cases(name, seed):

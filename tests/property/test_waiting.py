@@ -41,6 +41,7 @@ def test_a_pod_that_fits_is_placed_despite_disturbances(seed):
     check_scene(Scene(seed, features_of(seed) + DISTURBANCES, control_planes=1))
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(4)
 def test_a_pod_is_placed_after_an_update_although_its_retries_were_skipped(seed):
     """Other plugins than those of its last attempt may reject it by now, so their queueing hints do not tell whether the update helps."""

@@ -68,6 +68,7 @@ def test_an_autoscaler_adds_a_node_because_of_the_usage(autoscaler):
     assert node_of(cluster, "next") not in (None, "node-1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue", ["kubernetes", "fifo", "backfill", BatchQueue(suspend=True)])
 @pytest.mark.parametrize("faults", [None, [{"fault": "crash", "component": "kube-scheduler", "at": "20s", "duration": "10s"}]])
 def test_a_job_starts_with_the_first_sample_after_the_node_became_idle(queue, faults):
@@ -124,6 +125,7 @@ class AwaitsLowAverage(LowAverage):
         return reason
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue", ["kubernetes", "fifo"])
 @pytest.mark.parametrize(
     ("plugin", "until", "starts", "warns"),

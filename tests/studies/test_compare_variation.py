@@ -106,6 +106,7 @@ def command(tmp_path, monkeypatch):
     return lambda *arguments: main(["compare", "jobs.csv", "--nodes=2", "--limit=9", "--seeds=1", "--workers=1", *arguments])
 
 
+@pytest.mark.slow
 def test_the_terminal_names_the_version_and_no_other_figure_of_the_report(command, capsys):
     assert command("--vary=load=1,2") == 0
     text = capsys.readouterr().out

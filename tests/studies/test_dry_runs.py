@@ -240,6 +240,7 @@ class ReadsItsPreFilter(ReadsItsScore):
         return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["direct", "cluster"])
 @pytest.mark.parametrize("queue", ["fifo", "backfill", "srtf"])
 def test_a_reserve_that_misses_the_data_of_its_score_raises_with_a_remedy(queue, mode):

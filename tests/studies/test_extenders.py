@@ -18,6 +18,7 @@ def replay_with(keep, queue, jobs=JOBS):
     return replay(jobs, NODES, queue=queue, scheduler_config=CONFIG, extender_transport=transport)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue", ["kubernetes", "fifo", "backfill", SRTF])
 @pytest.mark.parametrize(
     ("keep", "usable_nodes"), [(lambda names: names[-1:], NODES), (lambda names: [name for name in names if name >= "n2"], NODES[2:])]

@@ -46,6 +46,7 @@ def test_an_error_in_a_plugin_file_names_its_line(tmp_path):
         load_plugin(f"{path}:Mine")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [["replay"], ["compare", "--seeds", "1", "--workers", "1"]])
 def test_generated_jobs_select_no_labels_of_the_users_nodes(command, tmp_path, capsys):
     (tmp_path / "nodes.csv").write_text("count,cpu,memory_gib\n4,64,256\n")

@@ -87,6 +87,7 @@ def test_a_list_of_traces_is_not_read_as_rows(trace):
         compare({"a": {}, "b": {}}, trace=[trace, trace], nodes=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gates", [False, True])
 @pytest.mark.parametrize("options", [{}, {"queue": "fifo"}, {"queue": "srtf"}, {"queue": "fifo", "quotas": {"*": {"cpu": 4}}}])
 def test_a_deferred_job_starts_at_the_same_time_whatever_follows(options, gates):

@@ -208,6 +208,7 @@ def deletion_time_ns(obj):
     return parse_time(obj["metadata"]["deletionTimestamp"]) - obj["metadata"]["deletionGracePeriodSeconds"] * SECOND
 
 
+@pytest.mark.sampled(1 / 2)
 @pytest.mark.parametrize("resource", VERBS)
 @for_seeds(40)
 @example(seed=1426823411)  # an update loses against the removal of the last finalizer

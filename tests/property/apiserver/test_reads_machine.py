@@ -6,6 +6,7 @@ compacted, 504 when it is yet to come. All pages show one state; a page that nam
 
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
@@ -136,4 +137,4 @@ class ReadsMachine(RuleBasedStateMachine):
 
 
 ReadsMachine.TestCase.settings = settings(max_examples=100, stateful_step_count=40, deadline=None)
-TestReads = ReadsMachine.TestCase
+TestReads = pytest.mark.sampled(1 / 2)(ReadsMachine.TestCase)

@@ -98,6 +98,7 @@ def check_lists(seed, control_planes):
     assert indexed.digest == scanning.digest
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(6)
 def test_a_list_equals_a_scan(seed):
     check_lists(seed, control_planes=1)

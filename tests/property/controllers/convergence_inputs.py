@@ -24,8 +24,8 @@ def lifecycle_count(theme):
 
 
 def lifecycle_share(theme):
-    """Return the share of a theme's lifecycles that the short suite runs. In three themes, a third would miss a planted bug."""
-    return 1 / 2 if theme in ("StatefulSet", "Service", "Node") else 1 / 3
+    """Return the share of a theme's lifecycles that the short suite runs. In three themes, a quarter would miss a planted bug."""
+    return 1 / 2 if theme in ("StatefulSet", "Service", "Node") else 1 / 4
 
 
 @st.composite

@@ -3,6 +3,8 @@
 from fractions import Fraction
 from math import ceil
 
+import pytest
+
 from kubesim import Cluster
 from kubesim.kernel.time import SECOND
 from kubesim.observe.listener import WriteListener
@@ -45,6 +47,7 @@ def deployment_for(metric, draw):
     return deployment
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(20)
 def test_an_autoscaler_scales_when_and_as_far_as_in_the_model(seed):
     draw = drawing(seed)

@@ -40,6 +40,7 @@ from tests.property.seeded import for_seeds, repeats_one_seed
 READS = (("get", b"a"), ("range", b"a"), ("count", b"a"), ("txn", TxnRequest(success=(RangeRequest(b"a"),))))
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(40)
 def test_a_schedule_of_requests_and_faults_breaks_no_rule(seed):
     with suppress(Undecided):

@@ -118,6 +118,7 @@ def compare(config, steps):
     assert Node(config, is_plain=False).log_of(steps) == Node(config, is_plain=True).log_of(steps), config
 
 
+@pytest.mark.sampled(1 / 2)
 @for_seeds(25)
 @example(seed=3)  # images are collected at a usage between 84 and 85 %
 @example(seed=32)  # a collection falls on the instant of a check
