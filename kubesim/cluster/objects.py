@@ -98,7 +98,7 @@ class ObjectsMixin:
         return self._call("get", kind, namespace, name)
 
     def list(
-        self, kind: str, namespace: str = "", selector: SelectorSource = "", *, label_selector: SelectorSource = ""
+        self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
     ) -> builtins.list[Object]:
         """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names.
 

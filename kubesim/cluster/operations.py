@@ -145,8 +145,8 @@ class OperationsMixin(ObjectsMixin):
 
     @recorded
     def watch(
-        self, kind: str, callback: Callable[[Change[Self]], object], namespace: str = "", selector: SelectorSource = "", *,
-        label_selector: SelectorSource = "",
+        self, kind: str, callback: Callable[[Change[Self]], object], namespace: str = "", label_selector: SelectorSource = "", *,
+        selector: SelectorSource = "",
     ) -> Handle:  # fmt: skip
         """Call ``callback(change)`` for every later change of a kind, in order, while the cluster runs.
 

@@ -47,7 +47,7 @@ class Client:
         return copy(self._connection.informer(resource).objects.get(meta.key(namespace, name)))
 
     def list(
-        self, kind: str, namespace: str = "", selector: SelectorSource = "", *, label_selector: SelectorSource = ""
+        self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
     ) -> builtins.list[Object]:
         """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
         check_namespace(namespace)
