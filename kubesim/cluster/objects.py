@@ -100,7 +100,7 @@ class ObjectsMixin:
     def list(
         self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
     ) -> builtins.list[Object]:
-        """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names.
+        """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, by namespace and then by name.
 
         ``selector`` is a label selector such as ``"app=web"``, or a dict of labels.
 

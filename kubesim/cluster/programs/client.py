@@ -49,7 +49,7 @@ class Client:
     def list(
         self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
     ) -> builtins.list[Object]:
-        """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
+        """The cached objects of a kind, by namespace and then by name, from all namespaces if ``namespace`` is empty."""
         check_namespace(namespace)
         selector_text = selectors.as_text(selector, label_selector)
         if self._is_metrics(kind):

@@ -75,4 +75,4 @@ def _check_room(player: ArrayPlayer, template: Template, size: int, requests: Ma
     allowed_N = np.unpackbits(mask.allowed_B.view(np.uint8), count=len(allocatable_NR), bitorder="little")
     count_N = pod_counts(allocatable_NR, np.array(list(requests.values()))) * allowed_N
     if count_in_segments(domain_numbers(player.engine.node_table(), topology.label), count_N, topology.segment_size_for(size)) < size:
-        raise refusal(f"a topology that the nodes cannot hold ({topology}, with instances={size})")
+        raise refusal(f"a topology that the nodes cannot hold ({topology}, with instances={size}); check their label {topology.label}")
