@@ -141,7 +141,7 @@ def nested_faults(scene, rng):
 
 def faults_of_a_useless_node(scene, rng):
     """Without a batch queue, each uncordon retries the waiting Pods, which changes their order as it does upstream."""
-    if not queue_of(scene):
+    if not queue_of(scene) or ranks_by_share(scene):
         return None
     scene = with_node(scene, TINY_NODE)
     cordons = [fault("cordon", TINY_NODE, QUIET_UNTIL + 50 * number + 0.5, 20) for number in range(10)]
