@@ -21,23 +21,30 @@ class Pause:
 
     Attributes:
         pod: The popped Pod at which the loop has paused; None if it has not.
-        on_begin: Called after ``pod`` is set. By default it stops the event loop.
+        on_begin: Called after ``pod`` is set. By default it stops the event loop. If it ends the pause, the batch simply goes on.
     """
 
     def __init__(self, loop: "SchedulingLoop") -> None:
         self._loop = loop
         self.pod: QueuedPod | None = None
         self.on_begin: Callable[[], object] = loop.kernel.stop
+        self._is_in_batch = False  # whether ``on_begin`` is running
 
     def set_enabled(self, is_enabled: bool) -> None:
         """Set whether the loop pauses at each Pod that it pops."""
         self._loop.batches.may_pause = is_enabled
 
-    def begin(self, popped: QueuedPod) -> None:
-        """Pause the loop at a Pod."""
+    def begin(self, popped: QueuedPod) -> int:
+        """Pause the loop at a Pod. Return the number of ``pods``."""
         self.pod = popped
+        count = len(self.pods()) if popped.info.facts.group else 1
         self._loop.batches.pause()
-        self.on_begin()
+        self._is_in_batch = True
+        try:
+            self.on_begin()
+        finally:
+            self._is_in_batch = False
+        return count
 
     def _end(self) -> None:
         self.pod = None
@@ -73,7 +80,11 @@ class Pause:
         else:
             self._end()
             loop.attempt_alone(popped, None if node_names is None else node_names[0])
-        loop.batches.run()
+        self._go_on()
+
+    def _go_on(self) -> None:
+        if not self._is_in_batch:
+            self._loop.batches.run()
 
     def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None, is_reserved: bool) -> None:
         loop = self._loop
@@ -104,7 +115,7 @@ class Pause:
             if not trial.fits_now:
                 loop.outcomes.report(queued, Failure(trial.reason().message, trial.rejecting_plugins(), nominated=""))
         self._end()
-        loop.batches.run()
+        self._go_on()
 
     def unpark(self, uids: Iterable[str]) -> None:
         """Try the Pods again that ``park`` has set aside."""

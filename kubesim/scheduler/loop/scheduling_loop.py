@@ -235,14 +235,13 @@ class SchedulingLoop:
         if self._clock.is_read:
             self._clock.take_request()  # drop one that was made for a different Pod
         if self.batches.may_pause:
-            self.pause.begin(queued)
-        elif queued.info.facts.group and (required_count := self.required_gang_size(queued.info)):
+            return self.pause.begin(queued)
+        if queued.info.facts.group and (required_count := self.required_gang_size(queued.info)):
             return self.attempt_gang(queued, required_count)
-        elif not self.config.cycle_ns and self.queue.has_active() and (alike := self._pop_alike(queued, count_max - 1)):
+        if not self.config.cycle_ns and self.queue.has_active() and (alike := self._pop_alike(queued, count_max - 1)):
             self._schedule_identical_pods([queued, *alike])
             return 1 + len(alike)
-        else:
-            self.attempt_alone(queued)
+        self.attempt_alone(queued)
         return 1
 
     def _pop_alike(self, first: QueuedPod, count_max: int) -> list[QueuedPod]:

@@ -49,7 +49,7 @@ class PodOffers:
         self._only_row: int | None = None  # the node of the paused Pod, if its limits leave no other
         self.dead_end_count = 0
         self.on_park: Callable[[int], object] | None = None  # called with a forbidden unit that has been found to fit
-        self._pause.on_begin = self._delegate_soon
+        self._pause.on_begin = self._delegate_to_scheduler
 
     def start_offering(self) -> None:
         """From now on, stop the event loop at each Pod, so that ``next_offer`` can return it."""
@@ -60,7 +60,7 @@ class PodOffers:
     def stop_offering(self) -> None:
         """Let the scheduler choose the node of the current Pod and of all later ones."""
         self._is_offering = False
-        self._pause.on_begin = self._delegate_soon
+        self._pause.on_begin = self._delegate_to_scheduler
         self._update_pausing()
         self._delegate_to_scheduler()
 
@@ -207,11 +207,11 @@ class PodOffers:
             self._update_pausing()
         self._pause.resume(node_names, is_reserved)
 
-    def _delegate_soon(self) -> None:
-        self._kernel.soon(self._delegate_to_scheduler)
-
     def _delegate_to_scheduler(self) -> None:
-        """Let the scheduler choose the nodes of the paused Pods, within any limits that ``confine`` has set."""
+        """Let the scheduler choose the nodes of the paused Pods, within any limits that ``confine`` has set.
+
+        No event may come between the pause and this call, or the limits of one unit would change what the scheduler sees for another.
+        """
         while (paused := self._pause.pod) is not None:
             if self._resumes_forbidden(paused.info):
                 continue
