@@ -21,5 +21,6 @@ class NodeModel:
         narrowed: dict[int, bytes] | None,
         touched_rows: Sequence[int],
         has_other_domains: bool = False,
+        changed_rows: list[int] | None = None,
     ) -> bool: ...
     def room_beside(self, pods: list[int] | None) -> NDArray[np.int64]: ...

@@ -79,20 +79,26 @@ cdef class NodeResources:
         cdef Py_ssize_t position, pod
         self.row_count, self.width = size_NC.shape
         self.has_one_node = self.row_count == 1 or self.is_pooled
-        self.known_misfit = -1
-        self.size_NC = size_NC
-        self.allowed_MN = allowed_MN.view(np.uint8)
-        self.partitions.read(self.allowed_MN)
+        self.size_NC = size_NC.copy()
         self.free_NC = size_NC.copy()
         self.scratch_NC = size_NC.copy()
         self.usage_C = np.zeros(self.width, np.int64)
         for position in range(self.placed_count):
             pod = self.placed[position]
             add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
-        self.layout_version += 1
-        if self.rooms is not None:
-            self.domains.layout_version += 1
-        return reset_bounds(self)
+        return finish_layout(self, allowed_MN.view(np.uint8))
+
+    def change_rows(self, int64_t[:, ::1] size_NC, const uint8_t[:, ::1] allowed_MN, list rows, list moves):
+        """Do ``lay_out`` if only these rows have changed. ``moves`` has a pair (Pod, former row) for each Pod that is in another row."""
+        cdef Py_ssize_t row, pod
+        for row in rows:
+            add_scaled(&self.free_NC[row, 0], &self.size_NC[row, 0], -1, self.width)
+            add_scaled(&self.free_NC[row, 0], &size_NC[row, 0], 1, self.width)
+            memcpy(&self.size_NC[row, 0], &size_NC[row, 0], size_NC.strides[0])
+        for pod, row in moves:
+            add_scaled(&self.free_NC[row, 0], self.usage_of(pod), 1, self.width)
+            add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
+        finish_layout(self, allowed_MN)
 
     def allow_shortcuts(self, Py_ssize_t indexed_nodes_min, int64_t work_allowance, int group_bits):
         """Let the parts of the queue, which must be built afterwards, skip the nodes that cannot matter. That changes no result.
@@ -327,6 +333,17 @@ cdef class NodeResources:
         if self.devices:
             self.devices.pop(pod, None)
         return 0
+
+
+cdef int finish_layout(NodeResources self, const uint8_t[:, ::1] allowed_MN) except -1:
+    """Take the masks, and drop all that was derived from the former nodes."""
+    self.known_misfit = -1
+    self.allowed_MN = allowed_MN
+    self.partitions.read(allowed_MN)
+    self.layout_version += 1
+    if self.rooms is not None:
+        self.domains.layout_version += 1
+    return reset_bounds(self)
 
 
 cdef const uint8_t *narrowed_nodes(NodeResources self, Py_ssize_t job) noexcept:

@@ -18,7 +18,7 @@ cdef class PresentJobs:
     def __init__(self, NodeResources resources not None):
         cdef Py_ssize_t job_count = resources.jobs.size_J.shape[0]
         self.resources = resources
-        self.size_NC = resources.size_NC
+        self.size_NC = np.array(resources.size_NC)
         self.allowed_MN = resources.allowed_MN
         self.presence_J = <Presence *> zeroed(job_count * sizeof(Presence))
         self.members = <int32_t *> zeroed(job_count * sizeof(int32_t))
@@ -228,7 +228,7 @@ cdef inline void widen_range(PresentJobs self, Py_ssize_t job) noexcept:
 # ---- changes of the nodes --------------------------------------------------------------------------------------------------------
 
 cdef bint is_any_concerned(
-    PresentJobs self, int64_t[:, ::1] size_NC, const uint8_t[:, ::1] allowed_MN, dict narrowed, touched_rows
+    PresentJobs self, int64_t[:, ::1] size_NC, const uint8_t[:, ::1] allowed_MN, dict narrowed, touched_rows, list changed_rows
 ) except -1:
     """Return whether the change to these nodes concerns any job.
 
@@ -240,7 +240,6 @@ cdef bint is_any_concerned(
     cdef const uint8_t *old_N
     cdef const uint8_t *new_N
     cdef bint has_held, holds_now
-    cdef list changed_rows = find_changed_rows(self, size_NC, allowed_MN)
     for job in self.members[: self.count]:
         request_R = smallest_request(resources, job)
         old_N = nodes_of(resources, job, self.allowed_MN, resources.narrowed)
@@ -261,6 +260,36 @@ cdef bint is_any_concerned(
                 if new_N[row] and count_on_empty(resources, &size_NC[row, 0], request_R):
                     return True
     return False
+
+
+cdef int copy_sizes(PresentJobs self, int64_t[:, ::1] size_NC, list changed_rows) except -1:
+    """Take the sizes of some nodes, or with None of all."""
+    cdef Py_ssize_t row
+    if changed_rows is None:
+        self.size_NC = np.array(size_NC)
+        return 0
+    for row in changed_rows:
+        memcpy(&self.size_NC[row, 0], &size_NC[row, 0], size_NC.strides[0])
+    return 0
+
+
+cdef bint stay_alike(PresentJobs self, list changed_rows) except -1:
+    """Count the slots of the nodes that have changed, and return True if the jobs are surely still alike. If not, a test must follow."""
+    cdef NodeResources resources = self.resources
+    cdef Py_ssize_t row, mask
+    cdef int64_t count
+    if not self.are_alike or resources.narrowed is not None:
+        return False
+    for row in changed_rows:
+        for mask in range(1, self.allowed_MN.shape[0]):
+            if self.allowed_MN[mask, row] != self.allowed_MN[0, row]:
+                return False
+        count = count_on_empty(resources, &self.size_NC[row, 0], self.least_R) if self.allowed_MN[0, row] else 0
+        if count and count != count_on_empty(resources, &self.size_NC[row, 0], self.most_R):
+            return False
+        self.slot_count += count - self.slots_N[row]
+        self.slots_N[row] = count
+    return True
 
 
 cdef list find_changed_rows(PresentJobs self, int64_t[:, ::1] size_NC, const uint8_t[:, ::1] allowed_MN):

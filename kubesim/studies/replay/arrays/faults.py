@@ -108,16 +108,16 @@ class _Backend(NodeFaults):
 
     def new_attempt(self, number: int, pod: int, node_name: str, is_seen_bound: bool) -> SimpleNamespace:
         """Return the members of the general loop's ``Attempt`` that faults and controllers read."""
-        sample = self._sample_of(self._trace.template_J.item(self._trace.job_P[pod]))
+        sample = self._sample_of(self._trace.template_J.item(self._trace.job_P.item(pod)))
         info = SimpleNamespace(namespace=sample.namespace, facts=sample.facts, node_name=node_name)
         return SimpleNamespace(number=number, pod=pod, info=info, is_seen_bound=is_seen_bound)
 
     def on_node_changed(self, old: Object, new: Object) -> None:
         """Update the masks, and retry the Pods that the change may help."""
-        node_epoch = self._table.node_epoch
-        self._engine.add_node(new)
-        has_changed = node_epoch != self._table.node_epoch  # no filter reads a node's conditions
-        has_opened_M = self._read_masks(self._table.find(name_of(new))) if has_changed else [False] * len(self._verdicts_M)
+        has_opened_M = [False] * len(self._verdicts_M)
+        if new["spec"] is not old["spec"]:  # otherwise only its conditions have changed, which no filter reads
+            self._engine.add_node(new)
+            has_opened_M = self._read_masks(self._table.find(name_of(new)))
         if not self.has_queued_units:
             return
         for event in node_changes(old, new):

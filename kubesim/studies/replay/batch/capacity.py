@@ -8,12 +8,14 @@ by the Pod count; C the columns of R, followed by one column for each GPU of a n
 
 from functools import cached_property
 from itertools import compress
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 import numpy as np
 
+from kubesim._core.array_loop.loop import ArrayLoop
 from kubesim.api.gpus import SHARE_RESOURCE, WHOLE
 from kubesim.scheduler import PodInfo
+from kubesim.scheduler.runtime import NodeVerdicts
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.domains import NodeDomains
 from kubesim.studies.replay.batch.intake import DerivedArrays
@@ -39,6 +41,7 @@ class NodeCapacity:
         mask_J: The number of each job's mask.
         partition_M: A number that is equal for masks with equal selectors and tolerations.
         arrived_masks: The masks of the jobs that have arrived, to which a queue appends; None if all count.
+        changed_rows: The nodes whose size or masks the latest ``refresh`` has changed; None if it has read all nodes.
         has_other_pods: Whether any Pod from outside the trace is on a node.
         domains: Where the nodes are for the jobs with a topology; None if there is no such job.
     """
@@ -52,6 +55,7 @@ class NodeCapacity:
         self.mask_J: Ints = derived.by_template(self._mask_T.__getitem__)
         self.arrived_masks: list[int] | None = None
         self._open_to_arrived = (0, np.zeros(0, bool))  # how many of those masks are in the array, and which nodes they have
+        self.changed_rows: list[int] | None = None
         self.has_other_pods = False
         self._allocatable_NR: Ints = np.zeros((0, 0), np.int64)
         self._log_position = -1  # how far ``refresh`` has read the table's log of changed nodes
@@ -111,6 +115,12 @@ class NodeCapacity:
         pods = player.trace.first_pod_J[self._sample_jobs].tolist()
         return [player.engine.parse(player.pods.stored_object(pod, uid="sample")) for pod in pods]
 
+    @cached_property
+    def _verdicts_M(self) -> list[NodeVerdicts]:
+        """The filters' answers for each mask, which cost less to update. Only the array loop is sure to have no other filters."""
+        profile = self._player.engine.profile_set.plain_profile()
+        return [cast(NodeVerdicts, profile.verdicts(pod)) for pod in self._sample_pods]
+
     def refresh(self) -> bool:
         """Read the node table again, and return whether the capacity or the masks have changed."""
         changed_rows = self.table.node_log.since(self._log_position)
@@ -119,24 +129,31 @@ class NodeCapacity:
         is_log_complete = self._player.has_indexed_infos and not self._interference.has_other_pods
         if changed_rows is None or not is_log_complete or self.table.row_count != len(self._allocatable_NR):
             return self._read_all()
+        self.changed_rows = []
         if not changed_rows:
             return False
+        if isinstance(self._player, ArrayLoop):  # its nodes keep their resources
+            for verdicts in self._verdicts_M:
+                verdicts.refresh()
+            return self._update_masks({row: [verdicts.open_N.item(row) for verdicts in self._verdicts_M] for row in changed_rows})
         rows = np.array(changed_rows, np.int64)
         if self._read_allocatable(rows).tobytes() != self._allocatable_NR[rows].tobytes():
             return self._read_all()
-        return self._update_masks(rows)
+        return self._update_masks(dict(zip(changed_rows, self._read_masks(rows).T.tolist())))
 
-    def _update_masks(self, rows: Ints) -> bool:
+    def _update_masks(self, masks_by_row: dict[int, list[bool]]) -> bool:
         """Do ``refresh`` for nodes that have kept their resources, as in a failure or a repair."""
-        allowed_MK = self._read_masks(rows)
-        if allowed_MK.tobytes() == self.allowed_MN[:, rows].tobytes():
+        self.changed_rows = [row for row, allowed_M in masks_by_row.items() if allowed_M != self.allowed_MN[:, row].tolist()]
+        if not self.changed_rows:
             return False
-        # The queue's model has the former arrays, and compares them with the new ones.
+        # The queue's model has the former masks, and compares them with the new ones. It has its own copy of the sizes.
         self.allowed_MN = self.allowed_MN.copy()
-        self.allowed_MN[:, rows] = allowed_MK
-        self._is_open_N = np.asarray(self.allowed_MN.any(axis=0))
-        self.size_NC = self.size_NC.copy()
-        self.size_NC[rows] = self._open_size_NC[rows] * self._is_open_N[rows, None]
+        self._is_open_N = self._is_open_N.copy()
+        for row in self.changed_rows:
+            is_open = any(masks_by_row[row])
+            self.allowed_MN[:, row] = masks_by_row[row]
+            self._is_open_N[row] = is_open
+            self.size_NC[row] = self._open_size_NC[row] if is_open else 0
         if any(self._interference):
             self._ever_allowed_MN = self._ever_allowed_MN | self.allowed_MN
         self._open_to_arrived = (0, np.zeros(0, bool))
@@ -144,6 +161,7 @@ class NodeCapacity:
 
     def _read_all(self) -> bool:
         count = self.table.row_count
+        self.changed_rows = None
         self._allocatable_NR = allocatable_NR = self._read_allocatable(self.table.index(None))
         allowed_MN = self._read_masks(self.table.index(None))
         self._is_open_N = np.asarray(allowed_MN.any(axis=0))
