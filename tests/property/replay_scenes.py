@@ -114,6 +114,12 @@ class Draws:
             jobs["node_selector"] = np.where(self.extras.random(count) < 0.7, selectors, "").tolist()
         if self.has_extra(0.2):
             self.add_dependencies(jobs)
+        if self.theme == "outages" and self.has_extra(0.3):  # a batch queue then counts slots, as long as the present jobs are alike
+            for name in ("cpu_milli", "memory_mib", "gpu", "node_selector"):
+                if name in jobs:
+                    jobs[name] = np.where(self.extras.random(count) < 0.02, jobs[name], jobs[name][0]).tolist()
+        if self.theme == "outages" and "queue" in options and "owner" in jobs and self.has_extra(0.2):
+            options["queue"] = self.extras.choice(["fairshare", "drf"]).item()
         if self.theme != "progress" and self.has_extra(0.2) and "restart_cost" not in options:
             costs = {"checkpoint": 0.25, "checkpoint_cost": 0.0625, "restart_cost": 0.125}
             for names in (["checkpoint", "checkpoint_cost"], ["restart_cost"]):
