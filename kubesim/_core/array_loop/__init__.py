@@ -66,7 +66,7 @@ Terms
 -----
 
 - A *unit* is what starts as a whole: a gang, or one Pod of any other job. An *attempt* is one life of it, from its creation to its end.
-- A *member* is the record of one Pod of a gang. Only a run with shared GPUs or several priorities has them.
+- A *member* is the record of one Pod of a gang. Only a run with shared GPUs, several priorities or faults has them.
 - A *shape* is all that decides where a Pod fits: its requests, its priority, and its *mask*, the nodes that its selectors allow.
 - A *rank* is the position of a priority among those of the trace, with 0 for the lowest.
 - A *row* is a node's index in the node table, and a *block* is 64 rows. A set of rows has one bit per row, so one word per block.
