@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kubesim.api.meta import controller_of, owner_references_of
+from kubesim.api.meta import controller_of, key_of, owner_references_of
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
 from kubesim.observe.changes import changes, describe_endpoint_conditions
@@ -24,10 +24,10 @@ PODS_MAX = 2  # Pods traced; the others are only counted
 STEPS_MAX = 500
 EVENT_RESOURCES = ("events", "events.events.k8s.io")
 TRACED_RESOURCES = ("deployments.apps", "replicasets.apps", "pods")
-# A kubelet's Events about its container runtime. Their steps have the route "CRI" (Container Runtime Interface).
+CRI = "CRI"  # the Container Runtime Interface: the route of a kubelet's Events with these reasons
 RUNTIME_REASONS = frozenset(("Pulling", "Pulled", "Created", "Started", "Killing", "BackOff", "Failed"))
 RECONCILE_TEXT = "sees it on its watch and reconciles"
-REDUNDANT_EVENT_PREFIXES = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
+REDUNDANT_REASONS = ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created")  # such an Event repeats a write
 NODE_USER_PREFIX = "system:node:"
 Peek = Callable[[str, str, str], Object | None]  # reads an object by (resource, namespace, name)
 
@@ -36,10 +36,25 @@ class Step(NamedTuple):
     """One step of the trace. ``revision`` is the resourceVersion that was written or, for a reconcile, read."""
 
     time_ns: int  # since the Deployment was sent
-    component: str  # for a write, followed by its route: "kube-scheduler → apiserver → etcd"
+    actor: str
     text: str
-    object: str  # "Kind namespace/name"
+    kind: str
+    key: str  # "namespace/name"
     revision: int
+    route: str = ""  # that of a write, as "apiserver → etcd"
+    event_message: str = ""
+    is_reconcile: bool = False
+    is_minor: bool = False  # whether a table leaves it out
+
+    @property
+    def component(self) -> str:
+        """The actor, followed by the route: ``kube-scheduler → apiserver → etcd``."""
+        return f"{self.actor} → {self.route}" if self.route else self.actor
+
+    @property
+    def object(self) -> str:
+        """The object, as ``Kind namespace/name``."""
+        return f"{self.kind} {self.key}"
 
     @property
     def time(self) -> str:
@@ -77,8 +92,8 @@ class Flow:
         self._traced: dict[str, Object] = {}  # uid -> last state
         self._omitted_pod_uids: set[str] = set()
         self._traced_pod_count = 0
-        # The last reconcile of each controller that is not yet in ``steps``, as (time, text, object).
-        self._reconciles: dict[str, tuple[int, str, Object]] = {}
+        # The last reconcile of each controller that is not yet in ``steps``.
+        self._reconciles: dict[str, tuple[int, Object]] = {}
 
     def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Audit hook: add a step if the write concerns a traced object."""
@@ -96,7 +111,7 @@ class Flow:
         namespace, _, name = key.rpartition("/")
         obj = self._peek(resource, namespace, name)
         if obj is not None and obj["metadata"]["uid"] in self._traced:
-            self._reconciles[controller] = (time_ns, RECONCILE_TEXT, obj)
+            self._reconciles[controller] = (time_ns, obj)
 
     def section(self) -> Section:
         """Return the main steps as a table of a report."""
@@ -132,7 +147,9 @@ class Flow:
         if request.verb == "delete":
             gone = self._peek(request.resource, metadata["namespace"], metadata["name"]) is None
             detail = "gone" if gone else (detail or "marked for deletion")
-        self._add_write_step(time_ns, request.user, f"{text}: {detail}" if detail else text, obj, revision)
+        is_owner_status = (request.verb, request.subresource) == ("update", "status") and obj["kind"] != "Pod"
+        is_minor = is_owner_status and not _changes_readiness(old or obj, obj)
+        self._add_write_step(time_ns, request.user, f"{text}: {detail}" if detail else text, obj, revision, is_minor)
 
     def _start_tracing(self, request: Request, obj: Object) -> bool:
         """Whether to start tracing an object: its owner is traced and, for a Pod, PODS_MAX is not reached."""
@@ -159,48 +176,51 @@ class Flow:
         message = event.get("message") or event.get("note") or ""
         host = source.get("host") or (event.get("reportingInstance") if component == "kubelet" else "")
         reporter = f"{component} {host}" if host else component
-        if event.get("reason") in RUNTIME_REASONS:
-            reporter += " → CRI"
-        self._add_write_step(time_ns, reporter, f"event {event.get('reason')}: {message}", traced_object, revision)
+        reason = event.get("reason")
+        route = CRI if reason in RUNTIME_REASONS else ""  # an Event is shown without the route of its write
+        if not route:
+            self._add_reconcile_step(reporter)
+        step = self._step(time_ns, reporter, f"event {reason}: {message}", traced_object, revision)
+        self._append(step._replace(route=route, event_message=message, is_minor=reason in REDUNDANT_REASONS))
 
     def _has_traced_endpoint(self, endpoint_slice: Object) -> bool:
         return any((each.get("targetRef") or {}).get("uid") in self._traced for each in endpoint_slice.get("endpoints") or ())
 
-    def _add_write_step(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:
-        """Add a step for the write of an object or an Event, preceded by the reconcile that led to it, if any."""
-        reconcile = self._reconciles.pop(component, None)
-        if reconcile is not None:
-            reconcile_ns, reconcile_text, reconciled_object = reconcile
-            self._append(reconcile_ns, component, reconcile_text, reconciled_object, int(reconciled_object["metadata"]["resourceVersion"]))
-        if component.startswith(NODE_USER_PREFIX):
-            component = f"kubelet {component.removeprefix(NODE_USER_PREFIX)}"
-        hops = "apiserver → etcd" if self._via is None else self._via()
-        origin = component if text.startswith("event ") else f"{component} → {hops}"  # an Event is shown without the route of its write
-        self._append(time_ns, origin, text, obj, revision)
+    def _add_write_step(self, time_ns: int, user: str, text: str, obj: Object, revision: int, is_minor: bool = False) -> None:
+        self._add_reconcile_step(user)
+        route = "apiserver → etcd" if self._via is None else self._via()
+        self._append(self._step(time_ns, user, text, obj, revision)._replace(route=route, is_minor=is_minor))
 
-    def _append(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:
-        if len(self.steps) >= STEPS_MAX:
+    def _add_reconcile_step(self, controller: str) -> None:
+        """Add the reconcile that has led to a controller's write, if there is one."""
+        if controller in self._reconciles:
+            time_ns, obj = self._reconciles.pop(controller)
+            step = self._step(time_ns, controller, RECONCILE_TEXT, obj, int(obj["metadata"]["resourceVersion"]))
+            self._append(step._replace(is_reconcile=True))
+
+    def _step(self, time_ns: int, user: str, text: str, obj: Object, revision: int) -> Step:
+        actor = f"kubelet {user.removeprefix(NODE_USER_PREFIX)}" if user.startswith(NODE_USER_PREFIX) else user
+        return Step(time_ns - self._start_ns, actor, text, obj["kind"], key_of(obj), revision)
+
+    def _append(self, step: Step) -> None:
+        if len(self.steps) < STEPS_MAX:
+            self.steps.append(step)
+        else:
             self.steps_omitted += 1
-            return
-        name = f"{obj['kind']} {obj['metadata']['namespace']}/{obj['metadata']['name']}"
-        self.steps.append(Step(time_ns - self._start_ns, component, text, name, revision))
 
 
 def flow_section(steps: Sequence[Step]) -> Section:
     """Return the main steps as a table. The route that most writes take is stated once, below it."""
     from kubesim.report import Section
 
-    all_routes = (step.component.partition(" → ")[2] for step in steps)
-    routes = Counter(route for route in all_routes if route not in ("", "CRI"))
+    routes = Counter(step.route for step in steps if step.route not in ("", CRI))
     usual_route = routes.most_common(1)[0][0] if routes else ""
     rows = []
     for step in main_steps(steps):
-        component, _, route = step.component.partition(" → ")
-        kind, _, name = step.object.partition(" ")
-        text = f"runtime: {step.text.partition(': ')[2]}" if route == "CRI" else step.text
-        text += "" if route in ("", "CRI", usual_route) else f" (via {route})"
-        label = f"Pod {name.rpartition('-')[2]}" if kind == "Pod" else kind
-        rows.append((f"{step.time_ns / SECOND:.3f}", component, label, text))
+        text = f"runtime: {step.event_message}" if step.route == CRI else step.text
+        text += "" if step.route in ("", CRI, usual_route) else f" (via {step.route})"
+        label = f"Pod {step.key.rpartition('-')[2]}" if step.kind == "Pod" else step.kind
+        rows.append((f"{step.time_ns / SECOND:.3f}", step.actor, label, text))
     note = f"Writes go component → {usual_route}. Shown are {len(rows)} of {len(steps)} steps; --json has all."
     heading = f"The path of {steps[0].object}, in virtual seconds" if steps else ""
     return Section(heading, ("time", "component", "object", "step"), rows, note)
@@ -210,14 +230,19 @@ def main_steps(steps: Sequence[Step]) -> Iterator[Step]:
     """Leave out Events that repeat a write, a controller's later reconciles, and its status updates that change no readiness."""
     reconciled: set[str] = set()
     for step in sorted(steps, key=lambda step: step.time_ns):
-        # A status update of the Deployment or a ReplicaSet that changes only counters other than ``readyReplicas``.
-        only_counters = step.text.startswith("update status") and not step.object.startswith("Pod ") and "readyReplicas" not in step.text
-        is_minor = only_counters and "Failure" not in step.text and "Progressing=False" not in step.text
-        is_later_reconcile = step.text == RECONCILE_TEXT and step.component in reconciled
-        if not (is_minor or step.text.startswith(REDUNDANT_EVENT_PREFIXES) or is_later_reconcile):
+        is_later_reconcile = step.is_reconcile and step.actor in reconciled
+        if not (step.is_minor or is_later_reconcile):
             yield step
-        if step.text == RECONCILE_TEXT:
-            reconciled.add(step.component)
+        if step.is_reconcile:
+            reconciled.add(step.actor)
+
+
+def _changes_readiness(old: Object, new: Object) -> bool:
+    """Whether a workload's status has another number of ready Pods, a new condition about a failure, or has stopped progressing."""
+    before, after = (each.get("status") or {} for each in (old, new))
+    known, current = ({(each["type"], each["status"]) for each in status.get("conditions") or ()} for status in (before, after))
+    has_trouble = any("Failure" in name or (name, status) == ("Progressing", "False") for name, status in current - known)
+    return has_trouble or before.get("readyReplicas") != after.get("readyReplicas")
 
 
 def _describe_new_object(obj: Object) -> str:
