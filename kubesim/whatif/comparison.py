@@ -41,6 +41,7 @@ from kubesim.whatif.pods import (
     node_of,
     owner_uid,
     why_not_ready,
+    with_event,
     workload_of,
 )
 
@@ -83,12 +84,12 @@ class Readiness:
 
     diagnosis = ""  # the sentences on all obstacles of its pending Pods. It is no field, since the findings have it in the JSON
     keeps_old_pods = False  # whether its rollout stops no old Pod until the missing one is ready. It is not in the JSON either
-    reason_code = ""  # these two are those of a ``Reason``, and no fields
-    reason_subject = ""
+    why = Reason("")  # ``reason`` with its code, and no field either
 
     def set_reason(self, reason: Reason) -> None:
         """Note why Pods are missing."""
-        self.reason, self.reason_code, self.reason_subject = reason
+        self.reason = reason.text
+        self.why = reason
 
 
 @dataclass
@@ -367,5 +368,5 @@ def _explain(cluster: Cluster, readiness: Readiness, workload: TrackedWorkload, 
     elif not refusals and any(uid_of(pod) in workload.leaving for pod in gone):
         readiness.set_reason(Reason("the old Pod stays on its node, and is not replaced until it is gone", OLD_POD_STAYS))
     else:
-        messages = [event.get("message", "") for event in refusals or events]
-        readiness.reason = ": ".join(["the controller has created no Pod", *messages[-1:]])  # with the last message, if there is one
+        last_event = next(reversed(refusals or events), None)
+        readiness.set_reason(with_event("the controller has created no Pod", last_event))

@@ -7,7 +7,7 @@ and ``preflight`` has a rule of its own.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import InitVar, dataclass
 from typing import NamedTuple
 
 from kubesim.kernel.time import SECOND, format_duration
@@ -77,6 +77,10 @@ class Finding:
     step: str = ""
     harmful: bool = True
     diagnosis: str = ""
+    quote: InitVar[str] = ""  # the end of the message, as in ``Reason``. It is no field, and so not in the JSON
+
+    def __post_init__(self, quote: str) -> None:
+        self.quote = quote  # type: ignore[attr-defined]  # kept under this name, so that ``replace`` copies it
 
     def why(self) -> str:
         """Return the message, followed by the diagnosis if there is one."""
@@ -102,16 +106,16 @@ def shortfalls(readiness: Mapping[str, Readiness]) -> Iterator[Finding]:
     for name, each in readiness.items():
         if not each.missing:
             continue
-        message = f"{each.after:,} of {format_count(each.wanted, 'Pod')} ready: {each.reason}"
+        reason = each.why.after(f"{each.after:,} of {format_count(each.wanted, 'Pod')} ready")
         # ``before`` and ``after`` count its ready Pods at the start and at the end.
         if each.is_rolling_out and each.after >= each.before:  # it has lost no ready Pod, and only the rollout does not end
-            yield Finding("rollout", name, f"its rollout is stuck with {message}", diagnosis=each.diagnosis)
+            yield Finding("rollout", name, f"its rollout is stuck with {reason.text}", diagnosis=each.diagnosis, quote=reason.quote)
         elif each.pending:
-            yield Finding("pending", name, message, count=each.pending, diagnosis=each.diagnosis)
-        elif each.reason_code == NO_CONTROLLER:
+            yield Finding("pending", name, reason.text, count=each.pending, diagnosis=each.diagnosis, quote=reason.quote)
+        elif each.why.code == NO_CONTROLLER:
             yield Finding("lost", name, each.reason)
         else:
-            yield Finding("unready", name, message)
+            yield Finding("unready", name, reason.text, quote=reason.quote)
 
 
 def counted(findings: Iterable[Finding]) -> list[str]:

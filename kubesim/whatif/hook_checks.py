@@ -24,7 +24,7 @@ from kubesim.whatif.comparison import Comparison
 from kubesim.whatif.demand import schedulable_demand, workload_key
 from kubesim.whatif.findings import Finding
 from kubesim.whatif.isolation import run_until_idle
-from kubesim.whatif.pods import Reason, last_warnings, why_not_ready
+from kubesim.whatif.pods import Reason, last_warnings, why_not_ready, with_event
 from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites
 from kubesim.whatif.upgrades import await_rollouts
 from kubesim.workload.hooks import Stages, is_hook, is_workload
@@ -49,8 +49,7 @@ class HookOutcome(NamedTuple):
     pending: list[Object]  # its other Pods, if it does not fit
     reason: str  # why it cannot run, or "" if it can
     causes: Sequence[PendingCause] = ()  # the diagnosis of the first pending Pod
-    reason_code: str = ""  # as in ``Reason``
-    reason_subject: str = ""
+    why: Reason = Reason("")  # ``reason`` with its code, if the hook was created
 
 
 def install_and_try_hooks(
@@ -169,18 +168,17 @@ def _try_hook(cluster: Cluster, item: Item) -> HookOutcome:
     # A Job or Pod ends before the next hook starts. Helm does not wait for other kinds, so they keep their room for the whole stage.
     if is_hook(hook):
         stored_hooks.delete_hook(cluster, hook)
-    return HookOutcome(name, placed, pending, reason.text, causes, reason.code, reason.subject)
+    return HookOutcome(name, placed, pending, reason.text, causes, reason)
 
 
 def _why_not(cluster: Cluster, hook: Object, pending: list[Object]) -> Reason:
     """Say why a hook has not started, from the Warning Events. The text is empty if nothing is wrong."""
     warnings = last_warnings(cluster)
     if pending:
-        reason = why_not_ready(pending[0], warnings)
-        return reason._replace(text=f"this hook has no room when it runs: {reason.text}")
+        return why_not_ready(pending[0], warnings).after("this hook has no room when it runs")
     # No Pod is pending. Either creating one was refused, as by a quota, which leaves an Event, or the Job wants none.
     refusal = warnings.get(uid_of(hook))
-    return Reason(f"this hook gets no Pod: {refusal.get('message')}" if refusal else "")
+    return with_event("this hook gets no Pod", refusal) if refusal else Reason("")
 
 
 def hook_findings(outcomes: Iterable[HookOutcome]) -> list[Finding]:
@@ -189,7 +187,7 @@ def hook_findings(outcomes: Iterable[HookOutcome]) -> list[Finding]:
     findings = []
     for name, hook in failed.items():
         kind = "pending" if hook.pending else "unready"
-        findings.append(Finding(kind, name, hook.reason, diagnosis=describe(hook.causes, "The Pod")))
+        findings.append(Finding(kind, name, hook.reason, diagnosis=describe(hook.causes, "The Pod"), quote=hook.why.quote))
     return findings
 
 

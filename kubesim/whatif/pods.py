@@ -3,6 +3,7 @@
 They find a Pod's workload, the reason why it is pending, and the total resources that Pods request or leave free.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -31,9 +32,11 @@ NAMED_NODE = "named-node"
 NO_CONTROLLER = "no-controller"
 OLD_POD_STAYS = "old-pod-stays"
 
+NOT_READY = "a new Pod does not become ready"
 CORDON = "node.kubernetes.io/unschedulable"
 PLACEMENT_FIELDS = ("nodeSelector", "affinity", "topologySpreadConstraints")
 OWNERS_MAX = 8  # how many owner references to follow at most, because they can form a cycle
+_FIT_ERROR = re.compile(r"0/\d+ nodes are available|no nodes available")  # kube-scheduler fixes this wording, and gives no code
 
 
 def is_active(pod: Object) -> bool:
@@ -136,30 +139,45 @@ def last_warnings(cluster: Cluster) -> dict[str, Object]:
 
 
 class Reason(NamedTuple):
-    """Why Pods are missing. ``code`` is empty if the text only quotes a component. ``subject`` is the scheduler or image concerned."""
+    """Why Pods are missing. ``code`` is empty if the text only quotes a component. ``subject`` is the scheduler or image concerned.
+
+    ``quote`` is the end of the text that has the words of the scheduler, a kubelet or a controller.
+    """
 
     text: str
     code: str = ""
     subject: str = ""
+    quote: str = ""
+
+    def after(self, statement: str, separator: str = ": ") -> "Reason":
+        """Return this reason as the end of a statement. If it is all a quote, the separator becomes a part of that."""
+        quote = separator + self.quote if self.quote == self.text else self.quote
+        return self._replace(text=statement + separator + self.text, quote=quote)
+
+
+def with_event(statement: str, event: Object | None) -> Reason:
+    """Return a statement, followed by the message of an Event if there is one."""
+    quote = f": {event.get('message', '')}" if event else ""
+    return Reason(statement + quote, quote=quote)
 
 
 def why_not_ready(pod: Object, warnings: dict[str, Object]) -> Reason:
     """Return why a new Pod has no node, or does not start there. ``warnings`` is the result of ``last_warnings``."""
     if not node_of(pod):
         reason = why_pending(pod)
-        return reason._replace(text=without_preemption(reason.text))
+        return reason._replace(text=without_preemption(reason.text), quote=without_preemption(reason.quote))
     for status in (*pod["status"].get("initContainerStatuses", ()), *pod["status"].get("containerStatuses", ())):
         if value_at(status, "state.waiting.reason") in PULL_ERRORS:  # the last Event would not name the image
             image = str(status.get("image"))
-            return Reason(f"a new Pod does not become ready: ImagePullBackOff for the image {image}", FAILING_IMAGE, image)
-    event = warnings.get(uid_of(pod))
-    return Reason("a new Pod does not become ready" + (f": {event.get('message')}" if event else ""))
+            quote = f"ImagePullBackOff for the image {image}"
+            return Reason(quote, FAILING_IMAGE, image, quote).after(NOT_READY)
+    return with_event(NOT_READY, warnings.get(uid_of(pod)))
 
 
 def why_pending(pod: Object) -> Reason:
     """The scheduler's message about a Pod without a node."""
     if message := (get_condition(pod, "PodScheduled") or {}).get("message"):
-        return Reason(message)
+        return Reason(message, quote=message if _FIT_ERROR.match(message) else "")
     scheduler = str(pod["spec"].get("schedulerName"))
     return Reason(f"the scheduler {scheduler} has not handled the Pod", ABSENT_SCHEDULER, scheduler)
 

@@ -1,5 +1,6 @@
 """The kind of a finding at its thresholds, and the remedies for rare causes."""
 
+from dataclasses import asdict, replace
 from types import SimpleNamespace
 
 import pytest
@@ -8,7 +9,10 @@ from kubesim import Cluster, whatif
 from kubesim.testing import builders
 from kubesim.whatif.comparison import Readiness
 from kubesim.whatif.drains import _compare_zones
+from kubesim.whatif.findings import shortfalls
+from kubesim.whatif.pods import Reason, with_event
 from kubesim.whatif.preflights import remedies
+from kubesim.whatif.preflights.advice import advise
 from kubesim.whatif.preflights.adviser import _interruption
 from tests.snapshot.objects import budget, pod
 from tests.whatif import dumps
@@ -17,7 +21,7 @@ from tests.whatif.small_clusters import WEB
 
 def readiness(count, down_seconds=0, **fields):
     counts = {"wanted": count, "before": count, "least": 0, "after": count, "missing": 0}
-    return Readiness(**counts, down_seconds=down_seconds, minority_seconds=0, **fields)
+    return Readiness(**counts | fields, down_seconds=down_seconds, minority_seconds=0)
 
 
 @pytest.mark.parametrize(("before", "seconds", "kind"), [(1, 59.9, "brief"), (1, 60, "single"), (2, 1, "down")])
@@ -30,6 +34,23 @@ def test_another_zone_is_worse_if_an_interruption_takes_a_minute_more_than_twice
     same, other = (SimpleNamespace(blocked_by=(), pending=(), services={"web": each}, unchecked={}) for each in (usual, elsewhere))
     _compare_zones(same, other)
     assert bool(same.unchecked) == is_worse
+
+
+@pytest.mark.parametrize(
+    ("reason", "end"),
+    [
+        (Reason("no room", quote="no room"), "ready."),
+        (with_event("it hangs", {"message": "no volume"}), "ready: it hangs."),
+        (Reason("there is no Pod: a cause"), "ready: there is no Pod: a cause."),
+    ],
+)
+def test_a_headline_leaves_out_only_what_its_finding_quotes(reason, end):
+    short = readiness(1, missing=1, after=0)
+    short.set_reason(reason)
+    (finding,) = shortfalls({WEB: short})
+    advice = replace(advise(finding, remedies.Remedy(WEB, "spec", ""), "apply"))
+    assert advice.headline() == f"{WEB}: 0 of 1 Pod {end}"
+    assert "quote" not in asdict(advice)
 
 
 def with_status(expected, desired):

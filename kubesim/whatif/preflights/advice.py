@@ -17,7 +17,6 @@ This module refers to these kinds:
 """
 
 import json
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -45,8 +44,6 @@ STOP_FIRST = "stop-first"  # a kind of finding
 BRIEF_SECONDS = 60  # a single replica that is unavailable for less than this is only a minor finding
 VALUE_LENGTH_MAX = 2000  # the most characters in ``Advice.value``
 SHOWN_LENGTH_MAX = 130  # the most characters of a value in a table
-# Matches where a message begins to quote the scheduler, a kubelet or a controller.
-_QUOTED_EVENT = re.compile(r"(?::|, since) (?=0/\d+ nodes are available|no nodes available)|(?<=become ready): |(?<=no Pod): ")
 ACCEPT_SINGLES = spell_option("--accept 'single:*'")
 SINGLE_REPLICA_KINDS = ("single", "brief")
 # For each kind, the kinds of which it is a special case. Accepting "down:X" thus accepts "single:X" too, which also keeps the ids
@@ -99,7 +96,7 @@ class Advice(Finding):
 
     def headline(self) -> str:
         """Return what happens in a sentence. It leaves out the Event that the message quotes, since the finding's table has that."""
-        without_event = _QUOTED_EVENT.split(self.what_happens(), maxsplit=1)[0]
+        without_event = self.what_happens().removesuffix(self.quote)  # type: ignore[attr-defined]
         return f"{without_event.rstrip('.')}."
 
     def what_happens(self) -> str:

@@ -16,7 +16,7 @@ from kubesim.whatif.comparison import Comparison, Readiness
 from kubesim.whatif.demand import Minimum
 from kubesim.whatif.findings import Finding, downtime, kept_by, severity, shortfalls
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.pods import is_movable, kind_of, node_of, seconds_pending, single_node_claims
+from kubesim.whatif.pods import Reason, is_movable, kind_of, node_of, seconds_pending, single_node_claims
 from kubesim.whatif.preflights import remedies
 from kubesim.whatif.preflights.advice import ACCEPT_SINGLES, BRIEF_SECONDS, OUTAGE, ROLLOUT, STOP_FIRST, UPGRADE, Advice, advise
 from kubesim.whatif.preflights.budgets import Budgets
@@ -116,16 +116,16 @@ class Adviser:
         readiness = self._readiness(workload)
         webhook = self._outsiders.blocking(key)
         blockers = webhook.name if webhook else f"the budget {' with '.join(budgets)}"
-        message = f"{blockers} blocks the drain of {node_of(pod)}"
+        reason = Reason(f"{blockers} blocks the drain of {node_of(pod)}")
         if webhook:
             remedy = remedies.for_failing_webhook(self._outsiders.configurations[webhook.hook["name"]])
         elif readiness.missing:  # the budget rightly waits for a replacement
-            message += f", since {readiness.reason}"
+            reason = readiness.why.after(reason.text, ", since ")
             remedy = self._for_missing_pods(workload, readiness)
         else:
             self._outsiders.note_blocked(pod, budgets)
             remedy = self._for_refused_eviction(workload, pod)
-        self._note(Finding("blocked", workload, message, diagnosis=readiness.diagnosis), remedy)
+        self._note(Finding("blocked", workload, reason.text, diagnosis=readiness.diagnosis, quote=reason.quote), remedy)
 
     def _for_missing_pods(self, workload: str, readiness: Readiness, in_rollout: bool = False) -> Remedy:
         named_nodes = self._comparison.workloads[workload].named_nodes

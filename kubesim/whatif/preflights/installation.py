@@ -17,7 +17,7 @@ from kubesim.whatif.findings import shortfalls
 from kubesim.whatif.hook_checks import HookOutcome, hook_findings, install_and_try_hooks, rehearse_hooks
 from kubesim.whatif.inputs import NO_NODES
 from kubesim.whatif.isolation import SETTLE_TIMEOUT, run_until_idle
-from kubesim.whatif.pods import Reason, node_of
+from kubesim.whatif.pods import node_of
 from kubesim.whatif.preflights import remedies
 from kubesim.whatif.preflights.advice import APPLY, Advice, advise
 from kubesim.whatif.preflights.roomy import roomy_nodes
@@ -166,7 +166,7 @@ def _hook_advice(outcomes: Sequence[HookOutcome]) -> list[Advice]:
     for finding in hook_findings(outcomes):
         readiness = Readiness(wanted=1, before=0, least=0, after=0, missing=1, down_seconds=0, minority_seconds=0)
         hook = failed[finding.subject]
-        readiness.set_reason(Reason(hook.reason, hook.reason_code, hook.reason_subject))
+        readiness.set_reason(hook.why._replace(text=hook.reason))
         readiness.causes = list(hook.causes)
         advice.append(advise(finding, remedies.for_missing_pods(finding.subject, readiness, {}), APPLY))
     return advice

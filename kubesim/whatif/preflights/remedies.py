@@ -186,7 +186,7 @@ def for_lost_node(workload: str, readiness: Readiness, node: str, diagnose: Call
 
     ``diagnose`` says why a copy of the lost Pod would fit no node.
     """
-    old_pod_stays = readiness.reason_code == OLD_POD_STAYS
+    old_pod_stays = readiness.why.code == OLD_POD_STAYS
     if old_pod_stays or MULTI_ATTACH in readiness.reason:
         hint = "once the node is lost, add node.kubernetes.io/out-of-service or delete the Node, so that its Pods and volumes are released"
         causes = diagnose() if old_pod_stays else ()
@@ -213,8 +213,8 @@ def _filled_in(remedy: Remedy, workload: str, name: str) -> Remedy:
 
 def _for_message(workload: str, readiness: Readiness) -> Remedy:
     """Return the remedy for the code of the reason why Pods are missing, or for the first pattern in ``MESSAGES`` that matches it."""
-    if readiness.reason_code in CODES:
-        return _filled_in(CODES[readiness.reason_code], workload, readiness.reason_subject)
+    if readiness.why.code in CODES:
+        return _filled_in(CODES[readiness.why.code], workload, readiness.why.subject)
     for pattern, remedy in MESSAGES.items():
         if found := re.search(pattern, readiness.reason):
             name = found[found.lastindex or 0]  # without a group this is the whole match, which the remedy does not use
