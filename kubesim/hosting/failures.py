@@ -36,13 +36,16 @@ def failed_assertion(error: BaseException | None) -> BaseException | None:
     return next(filter(None, map(failed_assertion, inner)), None)
 
 
-def error_summary(text: str) -> str:
-    """Return the first line of a logged error, with the exception of its traceback if it has one."""
+def _error_parts(text: str) -> list[str]:
+    """Return the first line of a logged error, and the exception of its traceback if it has one."""
     first_line, _, traceback = text.strip().partition("\n")
-    summary = first_line[:MESSAGE_CHARS_MAX]
-    if exceptions := _EXCEPTION.findall(traceback):
-        summary += f" ({exceptions[-1][:MESSAGE_CHARS_MAX]})"
-    return summary
+    return [each[:MESSAGE_CHARS_MAX] for each in (first_line, *_EXCEPTION.findall(traceback)[-1:])]
+
+
+def error_summary(text: str) -> str:
+    """Return the parts of a logged error on one line."""
+    first_line, *exception = _error_parts(text)
+    return f"{first_line} ({exception[0]})" if exception else first_line
 
 
 def is_logged_error(line: str) -> bool:
@@ -59,10 +62,11 @@ class _Streak:
     last_ns: int
     count: int = 0
     message: str = ""
+    output: str = ""  # the message, but with its exception on a line of its own, as the program has logged it
     retry_ns: int = 0  # the longest time between two of them
     ends_silently: bool = False  # a success is not reported, and shows only as a retry that logs no error
     follows_fault: bool = False  # whether the last one was logged just after the program had met a fault
-    first_messages: list[str] = field(default_factory=list)  # distinct ones
+    first_messages: dict[str, str] = field(default_factory=dict)  # distinct ones, each with its output
 
     @property
     def earlier_messages(self) -> list[str]:
@@ -79,7 +83,7 @@ class StreakReport(NamedTuple):
     """The problem of a streak, with the parts of its message."""
 
     problem: Problem
-    attempts: tuple[str, ...]  # how the work failed at first, and at last
+    attempts: tuple[str, ...]  # the output of the first failures, and of the last
     without_count: str  # the message without the number of failures
 
 
@@ -103,7 +107,9 @@ class Failures:
         """Note that a fault has just hit a request, a watch or the connection of the program."""
         self._last_fault_ns = self._virtual_ns()
 
-    def fail(self, work: str, subject: str, message: str, symptom: str = "reconcile", ends_silently: bool = False) -> None:
+    def fail(
+        self, work: str, subject: str, message: str, symptom: str = "reconcile", ends_silently: bool = False, output: str = ""
+    ) -> None:
         """Record that ``work``, such as "the reconcile", has failed for the object ``subject``."""
         now_ns, streak = self._now_ns(), self._streaks.pop((work, subject), None)
         # A failure that an event has triggered between two retries doubles the back-off too, so the next gap can be four times as long.
@@ -112,12 +118,13 @@ class Failures:
         streak.retry_ns = max(streak.retry_ns, now_ns - streak.last_ns)
         streak.last_ns = now_ns
         streak.message = message[:MESSAGE_CHARS_MAX]
+        streak.output = output if output and len(message) <= MESSAGE_CHARS_MAX else streak.message
         streak.ends_silently = ends_silently
         is_fault_recent = self._last_fault_ns is not None and self._virtual_ns() - self._last_fault_ns < CAUSE_NS_MAX
         streak.follows_fault = ends_silently and is_fault_recent
         streak.count += 1
-        if len(streak.first_messages) < FIRST_MESSAGES_MAX and streak.message not in streak.first_messages:
-            streak.first_messages.append(streak.message)
+        if len(streak.first_messages) < FIRST_MESSAGES_MAX:
+            streak.first_messages[streak.message] = streak.output
         if len(self._streaks) < STREAKS_MAX:
             self._streaks[work, subject] = streak
 
@@ -144,10 +151,11 @@ class Failures:
         if found is not None and found["outcome"] == "succeeded":
             self.succeed(found["work"], found["object"] or "an object")
         elif found is not None:
-            message = found["outcome"]
-            if "exception" in message:  # otherwise the handler has failed on purpose, and may only quote a traceback
-                message = error_summary(f"{message}\n{traceback}")
-            self.fail(found["work"], found["object"] or "an object", message, found["name"])
+            text = found["outcome"]
+            if "exception" in text:  # otherwise the handler has failed on purpose, and may only quote a traceback
+                text += f"\n{traceback}"
+            output = "\n".join(_error_parts(text))
+            self.fail(found["work"], found["object"] or "an object", error_summary(text), found["name"], output=output)
         return found is not None
 
     def on_deleted(self, name: str) -> None:
@@ -200,4 +208,5 @@ class Failures:
             course = f"{at_first}at last it {streak.message}"
             message = f"{lead} {streak.count} time(s); {course}"
             problem = Problem(self._name, message, label=streak.symptom, code=FAILING if is_failing else FAILED)
-            yield StreakReport(problem, (*streak.earlier_messages, streak.message), f"{lead}; {course}")
+            earlier_outputs = [streak.first_messages[each] for each in streak.earlier_messages]
+            yield StreakReport(problem, (*earlier_outputs, streak.output), f"{lead}; {course}")

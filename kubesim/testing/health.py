@@ -31,6 +31,7 @@ LOGGED_ERRORS_MAX = 3  # the distinct messages that are kept of each controller
 NO_EXPANSION = "no-expansion"  # the code of a refusal with this hint
 EXPANSION_HINT = "The StorageClass cannot expand a claim. To test that, set allowVolumeExpansion on the class in your setup."
 _RETRY = re.compile("failed temporarily:|[^:]*will (?:try again|retry)", re.IGNORECASE)  # in kopf's log
+_KOPF_HANDLER = re.compile(r"^.*?' (?=failed)")  # in kopf's log, the handler's name precedes its error
 # Correct controllers log these: a conflict that they retry, and a step of client-go's leader election.
 _ROUTINE = re.compile(r"the object has been modified|leaderelection")
 
@@ -264,15 +265,15 @@ class ControllerHealth:
         refusals = [*_refusal_lines(self._transient), *self.forbidden_writes(), *_refusal_lines(self._refused_by_name)]
         return refusals[-1] if refusals else ""
 
-    def last_trouble(self) -> tuple[str, ...]:
-        """Return the error that began the latest retries, the last refused write and the last logged error, as lines for a report."""
+    def last_trouble(self) -> dict[str, str]:
+        """Return a report's lines on the start of the latest retries, the last refusal and the last logged error, each with its error."""
         controllers = self._cluster.supervisor.controllers.values()
-        lines = [f"first error of {each.name}: {error}" for each in controllers for error in each.failures.beginnings()[-1:]]
+        lines = {f"first error of {each.name}: {error}": error for each in controllers for error in each.failures.beginnings()[-1:]}
         if refusal := self.last_refusal():
-            lines.append(f"last refused write: {refusal}")
-        if self._last_logged_error:
-            lines.append(f"last logged error: {self._last_logged_error}")
-        return tuple(lines)
+            lines[f"last refused write: {refusal}"] = refusal
+        if logged := self._last_logged_error:
+            lines[f"last logged error: {logged}"] = _KOPF_HANDLER.sub("", logged)
+        return lines
 
 
 def _put_last(messages: dict[RequestInfo, str], request: RequestInfo, message: str) -> None:

@@ -110,10 +110,10 @@ class MachineHealth(ControllerHealth):
         problems = (each for controller in self._cluster.supervisor.controllers.values() for each in controller.problems())
         return [each.message for each in problems if each.code == THREAD_POOL]
 
-    def last_trouble(self) -> tuple[str, ...]:
+    def last_trouble(self) -> dict[str, str]:
         """Also explain the children that have vanished or stay, since the failure of a machine has no timeline."""
-        explanations = dict.fromkeys([*self._wrong_owners(), self.changes.collected.last])
-        return *super().last_trouble(), *filter(None, explanations)
+        explanations = [*self._wrong_owners(), self.changes.collected.last]
+        return super().last_trouble() | {each: each for each in explanations if each}
 
     def handler_error(self, handler: str, subject: str) -> str:
         """Return the last error of a kopf handler for an object, or ""."""

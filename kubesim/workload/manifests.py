@@ -48,6 +48,7 @@ class Item:
     document: Document | None = None
     prefix: str = ""
     argument: int = 0  # which argument of a what-if call it came from, since Python objects and strings have no file to tell them apart
+    rendered_from: str = ""  # the path of the chart or the kustomization that has produced it
 
     @property
     def label(self) -> str:
@@ -73,7 +74,7 @@ class Item:
 
     def with_object(self, obj: Object) -> "Item":
         """Return an item with another object and the same location."""
-        return self if obj is self.object else Item(self.source, obj, self.document, self.prefix, self.argument)
+        return self if obj is self.object else Item(self.source, obj, self.document, self.prefix, self.argument, self.rendered_from)
 
     def interned(self, intern: Interner) -> "Item":
         """Return this item with a deep copy of its object in which equal parts are shared. Raises ManifestError for a non-JSON value."""

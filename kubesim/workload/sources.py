@@ -220,14 +220,18 @@ class _Reader:
         if has_only_resources and references and all(each.is_file() for each in references):
             return [self._parse(files.read_text(each), str(each)) for each in references]  # a mere list of files needs no kubectl
         text = self._render(["kubectl", "kustomize", path_argument(path.parent)], str(path))
-        return [self._parse(text, f"{path.parent} (rendered)")]
+        return [_rendered_from(path.parent, self._parse(text, f"{path.parent} (rendered)"))]
 
     def _read_chart(self, path: Path) -> Manifest:
         chart = Chart(path, self._render, self._parse, self._namespace)
-        rendered = chart.read(self._existing)
+        rendered = _rendered_from(path, chart.read(self._existing))
         if self._all_hooks:  # a command runs the hooks itself, and names the release in its answer
             return rendered
         return as_installed(chart.with_namespace_warning(rendered))
+
+
+def _rendered_from(path: Path, manifest: Manifest) -> Manifest:
+    return replace(manifest, items=tuple(replace(item, rendered_from=str(path)) for item in manifest.items))
 
 
 def _has_objects(documents: list[Document]) -> bool:

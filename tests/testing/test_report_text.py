@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from kubesim.api.problems import Problem
+from kubesim.errors import CodedText
 from kubesim.kernel.time import SECOND
 from kubesim.testing import logs
 from kubesim.testing.exploration import programs, timeline
@@ -29,7 +30,7 @@ def without_times(lines):
 )
 def test_a_long_timeline_keeps_the_first_fault_and_the_end(count, fault, shown):
     def text(number):
-        return "FAULT" if number == fault else str(number)
+        return CodedText(timeline.FAULT, "FAULT") if number == fault else str(number)
 
     assert without_times(timeline.writes([(SECOND, text(number)) for number in range(count)], 0)) == list(map(text, shown))
 
@@ -113,8 +114,21 @@ def test_a_log_keeps_the_traceback_of_retries_that_each_log_something_new():
     assert lines[-1].endswith("attempt 59")
 
 
+def test_a_controller_whose_name_begins_like_a_fault_is_not_taken_for_one():
+    entries = [(0, f"{'FAULTY' if number == 20 else 'operator'}: create {number}") for number in range(40)]
+    assert without_times(timeline.writes(entries, 0))[0] == "operator: create 0"
+
+
+def test_a_report_does_not_repeat_an_error_that_its_summary_has():
+    trouble = {"first error of a: b: no secret": "no secret", "last refused write: 409": "409"}
+    violation = Violation(Finding("failing", "it failed with no secret"), 0, (), ReportData([], "", {}, 0, last_trouble=trouble))
+    assert str(violation).splitlines()[1:-2] == ["last refused write: 409"]
+    assert violation.last_trouble == [*trouble]
+
+
 def test_retries_after_a_fault_are_folded_up_to_the_next_fault():
-    entries = [(0, text) for text in ("patch", "FAULT one", *["patch"] * 30, "FAULT two", "patch")]
+    one, two = (CodedText(timeline.FAULT, text) for text in ("FAULT one", "FAULT two"))
+    entries = [(0, text) for text in ("patch", one, *["patch"] * 30, two, "patch")]
     assert without_times(timeline.writes(entries, 0)) == ["patch", "FAULT one", "patch  [30 times]", "FAULT two", "patch"]
     log = [(0, text) for text in ("tried", "failed") * 31]
     assert without_times(timeline.log(log, 2, 0)) == ["tried", "failed", "tried  [30 times]", "failed  [30 times]"]

@@ -111,3 +111,10 @@ def test_a_chart_is_rendered_without_its_tests(tmp_path):
     assert names(tmp_path) == ["mine"]
     with pytest.raises(ManifestError, match="looks like a Helm template"):
         names(tmp_path / "templates")
+
+
+@pytest.mark.parametrize(("file", "text"), [("kustomization.yaml", "namePrefix: a"), ("Chart.yaml", "name: a")])
+def test_a_rendered_object_knows_its_folder(tmp_path, file, text):
+    write(tmp_path, {file: text})
+    (item,) = load(tmp_path, render=lambda *_, **__: config_map("a")).items
+    assert (item.source, item.rendered_from) == (f"{tmp_path} (rendered)", str(tmp_path))

@@ -46,9 +46,9 @@ class HealthCheck(ControllerHealth):
         """Return a finding for each kind of child with a wrong ownerReference, for which the controller gets no error."""
         return [Finding("invalid-owner", text, symptom=kind, places=[(kind, "")]) for kind, text in self._invalid_owners().items()]
 
-    def last_trouble(self) -> tuple[str, ...]:
+    def last_trouble(self) -> dict[str, str]:
         """Also explain the children that have vanished or stay because of a wrong ownerReference."""
-        return *super().last_trouble(), *self._invalid_owners().values()
+        return super().last_trouble() | {each: each for each in self._invalid_owners().values()}
 
     def _invalid_owners(self) -> dict[str, str]:
         return self._trace.unresolved.messages(self._cluster) | self._trace.collected.invalid_owners

@@ -4,9 +4,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 
+from kubesim.errors import code_of
 from kubesim.kernel.time import SECOND
 from kubesim.testing.logs import Entry, folded, short_lines, without_middle
 
+FAULT = "fault"  # the code of an entry's text
 LINES_MAX = 24
 LOG_LINES_BEFORE = 4
 
@@ -35,7 +37,7 @@ def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> lis
 
 def _is_fault(entry: Entry) -> bool:
     _, text = entry
-    return text.startswith("FAULT")
+    return code_of(text) == FAULT
 
 
 def _folded_if_long(entries: Sequence[Entry], count_max: int | None = None) -> Sequence[Entry]:

@@ -19,6 +19,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
 from kubesim.cluster.programs.handler_calls import HandlerCalls
 from kubesim.cluster.programs.progress import LEASES, NOISY_RESOURCES
+from kubesim.errors import CodedText
 from kubesim.faults.api import EXEC, READS, WRITES
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.contract import Capability, call_site
@@ -27,6 +28,7 @@ from kubesim.kubelet.exec_rules import Executed
 from kubesim.testing.collected_children import CollectedChildren
 from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.points import FaultPoint, PointRecorder
+from kubesim.testing.exploration.timeline import FAULT
 from kubesim.testing.exploration.undone_work import UndoneWork
 from kubesim.testing.search.plan import LOSE_LEASE, Injection
 from kubesim.testing.unresolved_owners import UnresolvedOwners
@@ -276,7 +278,7 @@ class Trace:
         self.last_fault_step = self.step
         self.last_fault_ns = self._kernel.now_ns
         self.recorder.clear()
-        self.lines.append((self._kernel.now_ns, f"FAULT {text}"))
+        self.lines.append((self._kernel.now_ns, CodedText(FAULT, f"FAULT {text}")))
 
     def on_exec(self, executed: Executed) -> None:
         """Record a command that has run."""

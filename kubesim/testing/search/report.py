@@ -6,7 +6,6 @@
 """
 
 import json
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from copy import copy
@@ -69,7 +68,7 @@ class ReportData(NamedTuple):
     patience: float  # how many real seconds kubesim waits for an external program after each change; 0 on the virtual clock
     scenario: str = ""  # a scenario file that repeats an edit
     notes: tuple[str, ...] = ()  # limits of the simulation that may explain a finding
-    last_trouble: tuple[str, ...] = ()  # the controllers' last refused write and last logged error
+    last_trouble: Mapping[str, str] = {}  # lines on the controllers' last refused write and last logged error, each with that error
 
 
 class Violation(PicklableError, AssertionError):
@@ -105,6 +104,7 @@ class Violation(PicklableError, AssertionError):
         self.timeline = evidence.timeline
         self.last_error = evidence.last_error.strip()
         self.last_trouble = list(evidence.last_trouble)
+        self._errors_by_line = evidence.last_trouble
         self.log = [line for lines in evidence.logs.values() for line in lines]
         self.replay = encode(seed, faults, self.identity.parts[0])
         self.run_number = 0
@@ -136,7 +136,7 @@ class Violation(PicklableError, AssertionError):
         lines += _section("scenario", evidence.scenario.splitlines())
         if not self.log and self.last_error not in self.summary:  # an empty ``last_error`` is in every summary, and so adds no line
             lines.append(self.last_error)
-        lines += _not_in(self.summary, self.last_trouble)
+        lines += _not_in(self.summary, self._errors_by_line)
         if evidence.patience and self._may_be_only_slow():
             advice = f"raise {spell_option('--patience')} from {evidence.patience:g} s"
             lines.append(f"If the program was only slow, as in a long back-off, {advice}.")
@@ -179,7 +179,8 @@ class Violation(PicklableError, AssertionError):
 
 def warning_text(violation: Violation, replay: str) -> str:
     """Return the gist of a violation on one line: its summary, its first difference, and the controllers' last trouble."""
-    trouble = violation.last_trouble or violation.last_error.splitlines()[-1:]
+    # Python ends a traceback with "type: message".
+    trouble = violation._errors_by_line or {line: line.split(": ", 1)[-1] for line in violation.last_error.splitlines()[-1:]}
     headline = violation.summary.splitlines()[0]
     parts = [headline, *map(str, violation.differences[:1]), *_not_in(headline, trouble)]
     return " ".join(f"{'; '.join(parts)} (replay: {replay})".split())
@@ -214,10 +215,9 @@ def _report_of_all(findings: Sequence[Violation], coverage: "Coverage", is_brief
     return "\n".join(lines)
 
 
-def _not_in(summary: str, trouble: Sequence[str]) -> list[str]:
-    """Leave out the lines of the form "label: error" whose error a summary has already."""
-    # The first colon ends the label. In kopf's log, the handler's name follows, and the error begins with "failed".
-    return [line for line in trouble if re.sub(r"^[^:]*: (?:.*?' (?=failed))?", "", line) not in summary]
+def _not_in(summary: str, errors_by_line: Mapping[str, str]) -> list[str]:
+    """Return the lines whose error a summary does not have already."""
+    return [line for line, error in errors_by_line.items() if error not in summary]
 
 
 def _fold_omissions(findings: Sequence[Violation]) -> tuple[list[str], set[int]]:

@@ -104,3 +104,12 @@ def test_an_event_between_two_retries_does_not_hide_a_lasting_failure():
         clock.now_ns = seconds * 10**9
         failures.read_line('ERROR Reconciler error {"name": "blog"}')
     assert [each.code for each in failures.problems()] == ["failing"]
+
+
+def test_an_attempt_has_its_exception_on_a_line_of_its_own():
+    failures = Failures("operator", lambda: 0)
+    for key in ("a", "b"):
+        failures.read_kopf_line("[default/blog] Handler 'create' failed with an exception.", f"Traceback\nKeyError: {key}")
+    (report,) = failures.reports(lambda *_: False, must_last=False)
+    assert report.attempts == ("failed with an exception.\nKeyError: a", "failed with an exception.\nKeyError: b")
+    assert report.problem.message.endswith("at last it failed with an exception. (KeyError: b)")

@@ -272,8 +272,7 @@ def _fields_without_effect(notes: Collection[Note]) -> str:
 
 def _source_of(other: Input, sample: Input) -> Object | str:
     """Return an entry of ``setup`` for another object of the scenario: its file, unless that has the sample too."""
-    # The source of an object that a tool such as kustomize has produced is its path, followed by " (rendered)".
-    path = other.item.source.removesuffix(" (rendered)")
+    path = other.item.rendered_from or other.item.source
     if other.item.source != sample.item.source and Path(path).exists():
         return path
     if other.creation.resource == CRD_RESOURCE and len(_json(other.item.object)) > INLINE_CHARS_MAX:

@@ -13,7 +13,6 @@ To save a run, the edit itself is first made in the cluster that has taken the w
 in a fresh cluster, so that a finding does not depend on the way back.
 """
 
-import re
 from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -201,8 +200,7 @@ def _failures_before_edit(run: Run, sample: Input, body: Object | None) -> list[
 
 def _errors_of(run: Run, after: NewCluster, before: NewCluster) -> str:
     """Return the first and the last errors of an operator, each on a line of its own. ``before`` has had the unedited body."""
-    attempts = after.attempts or [after.problem]
-    *early_errors, last_error = [re.sub(r" \(([\w.]*Error: .*)\)$", r"\n\1", each) for each in attempts]
+    *early_errors, last_error = after.attempts or [after.problem]
     # An operator may crash at first with any body, as on a status that is not there yet, and then recover.
     usual_errors = "\n".join(each.last_error for each in before.reference.controllers.values())
     new_errors = [each for each in early_errors if crash_in(each) not in usual_errors]
