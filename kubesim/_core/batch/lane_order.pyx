@@ -141,7 +141,6 @@ cdef class LaneOrder(Order):
             insert(self, job)
         elif joins:
             push(self.joined_jobs, job)
-            self.has_joined = True
         return 0
 
     cdef int begin(self, int64_t now_ns) except -1:
@@ -156,7 +155,7 @@ cdef class LaneOrder(Order):
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
         cdef bint has_usage_changed = self.shares.counts_usage and now_ns != self.shares.now_ns  # only with a latency
-        if self.has_joined or has_usage_changed or self.shares.have_nodes_changed:
+        if has_usage_changed or self.shares.have_nodes_changed:
             self.begin(now_ns)
             return True
         if not update_held_shares(self, detects_reordering=True):

@@ -182,7 +182,6 @@ cdef void unlink_lane(LaneOrder self, Py_ssize_t index) noexcept:
 
 cdef int insert_joined_jobs(LaneOrder self) except -1:
     cdef Py_ssize_t job
-    self.has_joined = False
     while not is_empty(self.joined_jobs):
         job = pop(self.joined_jobs)
         if self.is_member_J[job] and not self.leaf_J[job]:

@@ -50,7 +50,6 @@ cdef class LazyOrder(Order):
         self.is_sorted = True
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
-        self.has_joined |= is_member and not self.is_member_J[job]
         self.sorted_order.update(job, is_member)
         if self.index is not None:
             self.index.update(job, is_member)
@@ -59,14 +58,12 @@ cdef class LazyOrder(Order):
         return 0
 
     cdef int begin(self, int64_t now_ns) except -1:
-        self.has_joined = self.sorted_order.has_joined = False
         self.ranking.find_first(now_ns)
         self.is_sorted = False
         return self.rewind()
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
         self.sort()
-        self.has_joined = False
         return self.sorted_order.rank_again(now_ns)
 
     cdef int rewind(self) except -1:

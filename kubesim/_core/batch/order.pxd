@@ -10,7 +10,6 @@ from kubesim._core.batch.ranking cimport Ranked, Ranking, precedes
 cdef class Order:
     cdef JobFilter job_filter
     cdef uint8_t[::1] is_member_J  # whether the job is in the order
-    cdef bint has_joined           # with ``rank_again``: whether a job has joined since the last ranking
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1
     cdef int begin(self, int64_t now_ns) except -1

@@ -48,7 +48,7 @@ cdef class Order:
         return self.rewind()
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
-        """Bring the keys up to date within a decision. Return whether the order has changed; only then is it rewound."""
+        """Update the keys within a decision, in which no job joins. Return whether the order has changed; only then is it rewound."""
         raise NotImplementedError
 
     cdef int rewind(self) except -1:
@@ -114,7 +114,6 @@ cdef class RankedOrder(Order):
         if self.ranking is not None:
             if is_member != self.is_member_J[job]:
                 self.ranking.set_member(job, is_member)
-                self.has_joined |= is_member
         elif self.key_state_J[job] != UNLISTED:
             self.key_state_J[job] = KEY_STALE
         elif is_member:
@@ -127,14 +126,10 @@ cdef class RankedOrder(Order):
         self.is_resumed = False
         if self.ranking is None:
             return sort_members(self)
-        self.has_joined = False
         self.ranking.call(now_ns)
         return self.sort_ranking()
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
-        if self.has_joined:
-            self.begin(now_ns)
-            return True
         self.ranking.call(now_ns)
         locate_ranked_jobs(self)
         if is_still_sorted(self):

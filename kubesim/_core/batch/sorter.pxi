@@ -59,5 +59,4 @@ cdef inline bint is_needless_sort_harmless(InOrderStrategy strategy, bint has_au
         return False
     if not strategy.jobs.ending_count:  # no running unit will end, so the queue may give up whichever job is first
         return False
-    # A job that has joined since the last sort could start, and reservations are booked in the queue's order.
-    return not strategy.order.has_joined and not strategy.keeps_reservations
+    return not strategy.keeps_reservations  # those are booked in the queue's order
