@@ -9,7 +9,7 @@ import pytest
 import kubesim
 from kubesim.studies.replay.submissions import cells
 from kubesim.studies.replay.submissions.loops import LoopFactory
-from kubesim.studies.replay.submissions.ranks import RANK_LIMIT, PriorityRanks
+from kubesim.studies.replay.submissions.levels import LEVEL_LIMIT, PriorityLevels
 
 NODE = [{"cpu": 8, "memory": "32Gi"}]
 
@@ -195,23 +195,23 @@ def test_jobs_with_their_own_priorities_or_shares_need_few_loops(layouts, column
 
 
 @pytest.mark.parametrize("step", [1, -1, 1000, -77_777, None])
-def test_new_priorities_get_ranks_in_their_order_and_rarely_run_out_of_them(step):
+def test_new_priorities_get_levels_in_their_order_and_rarely_run_out_of_them(step):
     rng = random.Random(0)
-    rank_by_priority = {0: None, 10**9: None}
-    ranks = PriorityRanks(rank_by_priority)
+    level_by_priority = {0: None, 10**9: None}
+    levels = PriorityLevels(level_by_priority)
     restart_count = 0
     for number in range(3000):
         priority = rng.randint(-(10**9), 10**9) if step is None else number * step + rng.randrange(50)
-        rank_by_priority.setdefault(priority, None)
-        if ranks.rank_of(priority) is None:
-            ranks = PriorityRanks(rank_by_priority)
-            rank_by_priority = dict.fromkeys(rank_by_priority)
+        level_by_priority.setdefault(priority, None)
+        if levels.level_of(priority) is None:
+            levels = PriorityLevels(level_by_priority)
+            level_by_priority = dict.fromkeys(level_by_priority)
             restart_count += 1
-        rank_by_priority[priority] = ranks.add(priority)
-    in_order = [ranks.rank_of(priority) for priority in sorted(rank_by_priority)]
+        level_by_priority[priority] = levels.add(priority)
+    in_order = [levels.level_of(priority) for priority in sorted(level_by_priority)]
     assert in_order == sorted(set(in_order))
-    assert all(0 <= rank < RANK_LIMIT for rank in in_order)
-    assert all(rank in (None, ranks.rank_of(priority)) for priority, rank in rank_by_priority.items())
+    assert all(0 <= level < LEVEL_LIMIT for level in in_order)
+    assert all(level in (None, levels.level_of(priority)) for priority, level in level_by_priority.items())
     assert restart_count <= 4
 
 

@@ -17,7 +17,7 @@ A job of one Pod arrives at 5 s, and runs for 60 s. The watch has a latency of 1
 5.001 s   ``Scheduler.on_created`` adds the unit to the ``Queue``, and wakes the scheduler. ``Scheduler.attempt`` gets a row
           from the ``Chooser``, and ``Nodes.assume`` takes the room there. ``Store.write_binding`` publishes BOUND.
 5.002 s   ``Kubelets.start`` sets an ``Exit`` for 65.002 s. At the end of the instant, ``Store.mark_running`` publishes STARTED.
-5.003 s   ``Scheduler.on_started`` notes the start time, by which preemption ranks victims.
+5.003 s   ``Scheduler.on_started`` notes the start time, by which preemption orders victims.
 65.002 s  ``Kubelets.exit_next`` reports COMPLETED, and ``Store.end`` publishes ENDED. ``Feed.on_end`` counts the job as ended.
 65.003 s  ``Scheduler.on_ended`` frees the room, and requeues the waiting Pods. ``Store.free_unit`` takes the record back.
 ========  ==================================================================================================================
@@ -68,9 +68,9 @@ Terms
 - A *unit* is what starts as a whole: a gang, or one Pod of any other job. An *attempt* is one life of it, from its creation to its end.
 - A *member* is the record of one Pod of a gang. Only a run with shared GPUs, several priorities or faults has them.
 - A *shape* is all that decides where a Pod fits: its requests, its priority, and its *mask*, the nodes that its selectors allow.
-- A *rank* is the position of a priority among those of the trace, with 0 for the lowest.
+- A *priority level* is the position of a priority among those of the trace, with 0 for the lowest.
 - A *row* is a node's index in the node table, and a *block* is 64 rows. A set of rows has one bit per row, so one word per block.
-- A *plane* is a table of the room on each row for the Pods of one rank, either now or after preemption.
+- A *plane* is a table of the room on each row for the Pods of one level, either now or after preemption.
 - A *cohort* is a list of unschedulable units that wait together. The *screen* picks those of them that are worth retrying.
 - An *instant* is one value of the virtual clock. Times are nanoseconds since the start of the trace.
 

@@ -87,5 +87,5 @@ cdef int forget_pending(Scheduler scheduler, Unit *unit) except -1 with gil:
         scheduler.nodes.drop_nomination(pod)
         pod = pod.next_member
     scheduler.store.free_last_status(unit)
-    if was_nominated and scheduler.queue.on_more_room(rank_of(unit), scheduler.instant.now_ns):
+    if was_nominated and scheduler.queue.on_more_room(level_of(unit), scheduler.instant.now_ns):
         scheduler.wake()

@@ -1,6 +1,6 @@
 # The array loop's scheduler: it watches the writes to Pods, pops units from its queue, and binds or rejects each.
 #
-# A *unit* is a gang or a single Pod, and a *rank* is the position of a priority, with 0 for the lowest. A Pod's *shape* is its requests,
+# A *unit* is a gang or a single Pod, and a *priority level* is the position of a priority, with 0 for the lowest. A Pod's *shape* is its requests,
 # priority and allowed rows. An attempt to schedule a Pod has one of three outcomes:
 #
 # 1. It fits on some row, and is bound to the best.
@@ -88,7 +88,7 @@ cdef class Scheduler:
             if has_changed and row != NO_ROW and queued.is_in_cohort:
                 self.queue.screen.force_retry(queued)
             if has_changed and old_row != NO_ROW:
-                self.queue.on_more_room(rank_of(unit), self.instant.now_ns)
+                self.queue.on_more_room(level_of(unit), self.instant.now_ns)
         self.wake()
 
     cdef inline void on_started(self, Unit *unit) noexcept nogil:
@@ -110,7 +110,7 @@ cdef class Scheduler:
             forget_gang(self, unit)
         else:
             self.nodes.forget(unit)
-        if self.queue.on_more_room(ANY_RANK, self.instant.now_ns):
+        if self.queue.on_more_room(ANY_LEVEL, self.instant.now_ns):
             self.wake()
 
     # ---- batches -----------------------------------------------------------------------------------------------------------------
@@ -334,12 +334,12 @@ cdef class Scheduler:
         cdef Unit *other = self.nodes.nominated_N[row] if self.victim_search.victims.count else NULL
         cdef Victim victim
         while other != NULL:
-            if rank_of(other) < rank_of(pod):
+            if level_of(other) < level_of(pod):
                 self.nodes.drop_nomination(other)  # which leaves its ``next`` as it is
                 self.store.write_status(other, &other.status.counts, NO_ROW)
             other = other.next
         self.nodes.nominate(pod, row)
         while self.victim_search.victims.count:
             take(&self.victim_search.victims, &victim)
-            require(victim.pod.row == row and rank_of(victim.pod) < rank_of(pod), "a victim is on another node, or of no lower priority")
+            require(victim.pod.row == row and level_of(victim.pod) < level_of(pod), "a victim is on another node, or of no lower priority")
             self.store.end(victim.pod, PREEMPTED)

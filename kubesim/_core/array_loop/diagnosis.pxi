@@ -100,7 +100,7 @@ cdef inline int32_t row_count(Nodes nodes, uint64_t rows) noexcept nogil:
 cdef Devices devices_without_victims(Nodes nodes, Py_ssize_t row, const Shape *shape) noexcept nogil:
     """Return the GPUs of a row without its Pods of a lower priority."""
     cdef Devices devices = nodes.devices_N[row]
-    cdef Unit *other = nodes.residents.below(row, shape.info.priority_rank).first
+    cdef Unit *other = nodes.residents.below(row, shape.info.priority_level).first
     while other != NULL:
         release_devices(&devices, other, 1)
         other = other.next

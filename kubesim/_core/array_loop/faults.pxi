@@ -40,7 +40,7 @@ cdef class NodeFaults:
         return self.store.plan.row_by_number[<Py_ssize_t> self.node_numbers[name]]
 
     cdef Unit *first_resident(self, Py_ssize_t node_number) noexcept:
-        return self.scheduler.nodes.residents.below(self.store.plan.row_by_number[node_number], NO_RANK).first
+        return self.scheduler.nodes.residents.below(self.store.plan.row_by_number[node_number], NO_LEVEL).first
 
     cdef Unit *find(self, Py_ssize_t number) except NULL:
         """Return the record of the bound attempt with this number. Raise KeyError once the scheduler has seen it end."""

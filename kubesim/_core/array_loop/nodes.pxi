@@ -3,7 +3,7 @@
 # A *block* is 64 rows. The *columns* are the resources, and then the number of Pods. Suffixes give the dimensions: N rows, B blocks, C
 # columns. A Pod's *shape* is its requests, priority and allowed rows.
 #
-# A *rank* is the position of a priority, with 0 for the lowest, and a *plane* is the room on all rows for one rank (planes.pxi).
+# A *priority level* is the position of a priority, with 0 for the lowest, and a *plane* is the room on all rows for one level (planes.pxi).
 #
 # A ``Unit`` is the record of a Pod, and ``shape.info`` has what its template says. ``info.mask`` is the index (suffix M) of the set of rows
 # that it may use. Such a set has a bit per row, so one word per block. ``shape.gpu_milli`` is the request of GPUs in thousandths, and is 0
@@ -23,8 +23,8 @@ cdef class Nodes:
     cdef Py_ssize_t size       # the number of rows, padded to whole blocks
     cdef Py_ssize_t block_count
     cdef double *free_CN       # plane 0: what the Pods on each row, and those nominated to it, leave
-    cdef PlaneCache planes     # the other planes; None with only one rank
-    cdef Residents residents   # the Pods on each row; None with only one rank and no faults
+    cdef PlaneCache planes     # the other planes; None with only one level
+    cdef Residents residents   # the Pods on each row; None with only one level and no faults
     cdef int32_t *exclusion_M  # see faults.pxi; NULL without faults
     cdef int64_t *used_NC      # what the Pods on each row request
     cdef uint64_t *unscored_B  # the rows whose ``used_NC`` has changed since ``Scores`` has read it
@@ -74,7 +74,7 @@ cdef class Nodes:
 
     cdef inline const double *room_CN(self, int plane, Py_ssize_t block, uint64_t rows) noexcept nogil:
         """Return a plane, whose columns are ``size`` apart. Only these ``rows`` of a block may be read, and only until the next call."""
-        # Without preemption, the ranks differ only where Pods are nominated.
+        # Without preemption, the levels differ only where Pods are nominated.
         if plane and (is_after_preemption(plane) or rows & self.nominated_B[block]):
             return self.planes.read(self, plane, block, rows)
         return self.free_CN
@@ -126,7 +126,7 @@ cdef class Nodes:
         """Return whether a Pod fits on the GPUs ``devices`` of a row, once the nominated Pods have taken theirs."""
         cdef Unit *other = self.nominated_N[row]
         while other != NULL:
-            if not other.is_tried and other.shape.gpu_milli and rank_of(other) >= shape.info.priority_rank:
+            if not other.is_tried and other.shape.gpu_milli and level_of(other) >= shape.info.priority_level:
                 take_devices(&devices, &other.shape)
             other = other.next
         return largest_request(&devices) >= shape.gpu_milli
@@ -242,7 +242,7 @@ cdef class Nodes:
         self.residents.insert(pod)
 
     cdef void note_start(self, Unit *pod, int64_t seconds) noexcept nogil:
-        """Record a Pod's start time, which ranks it as a victim."""
+        """Record a Pod's start time, which orders it as a victim."""
         pod.start_seconds = seconds
         self.residents.move_ahead_of_unstarted(pod)
         self.mark_changed(pod.row)  # the room is the same, but preemption caches results that depend on start times

@@ -1,10 +1,11 @@
 # The room on each row (node) for the Pods of one priority. The reference is _core/scheduler/availability.pyx.
 #
-# That room depends on the *rank* of the priority, which is 0 for the lowest of the trace. A Pod must leave room for the nominated Pods of
-# its rank and above, and by preemption it can gain what the Pods below its rank use. So each rank has two *planes*, which are tables of the
-# room by column and row: plane 2 * rank is its room now, and plane 2 * rank - 1 its room after preemption. Rank 0 has only plane 0.
+# That room depends on the priority level, which is 0 for the lowest of the trace. A Pod must leave room for the nominated Pods of
+# its level and above, and by preemption it can gain what the Pods below its level use. So each level has two *planes*, which are tables of
+# the room by column and row: plane 2 * level is its room now, and plane 2 * level - 1 its room after preemption. Level 0 has only plane 0.
 #
-# For example, a node of 8 cores runs a Pod of rank 0 with 3 cores, and one of rank 1 with 4. Planes 0 and 2 have 1 core, and plane 1 has 4.
+# For example, a node of 8 cores runs a Pod of level 0 with 3 cores, and one of level 1 with 4. Planes 0 and 2 have 1 core, and plane 1 has
+# 4.
 #
 # ``Nodes`` keeps only plane 0 up to date. The rows of another plane are computed when they are read, and cached until they change.
 # A *block* is 64 rows, and ``rows`` has a bit for each row of one block. The *columns* (suffix C) are the resources, and then the number
@@ -25,12 +26,12 @@ cdef inline bint is_after_preemption(int plane) noexcept nogil:
 
 
 cdef inline int plane_now(const TemplateInfo *info) noexcept nogil:
-    return 2 * info.priority_rank
+    return 2 * info.priority_level
 
 
 cdef inline int plane_after(const TemplateInfo *info) noexcept nogil:
     """Return the plane with the most room that the Pods of a template can get."""
-    return 2 * info.priority_rank - 1 if info.may_preempt and info.priority_rank else 2 * info.priority_rank
+    return 2 * info.priority_level - 1 if info.may_preempt and info.priority_level else 2 * info.priority_level
 
 
 @cython.final
@@ -68,9 +69,9 @@ cdef class PlaneCache:
 
 
 cdef inline void compute_room(Nodes nodes, double *room_CN, int plane, Py_ssize_t block, uint64_t rows) noexcept nogil:
-    """Write some rows of a plane. They have the room of plane 0, and what the Pods below its rank would give up."""
-    cdef int64_t rank = (plane + 1) >> 1
-    cdef int64_t evicted_below = rank if is_after_preemption(plane) else 0
+    """Write some rows of a plane. They have the room of plane 0, and what the Pods below its level would give up."""
+    cdef int64_t level = (plane + 1) >> 1
+    cdef int64_t evicted_below = level if is_after_preemption(plane) else 0
     cdef uint64_t nominated_rows = rows & nodes.nominated_B[block]
     cdef const double *free_CN = nodes.free_CN
     cdef const double *gained_C
@@ -84,15 +85,15 @@ cdef inline void compute_room(Nodes nodes, double *room_CN, int plane, Py_ssize_
             room_CN[column * size + row] = free_CN[column * size + row] + gained_C[column]
         room_CN[width * size + row] = gained_C[width - 1]  # the last column counts Pods
     while nominated_rows:
-        ignore_lower_nominations(nodes, room_CN, rank, take_row(&nominated_rows, block))
+        ignore_lower_nominations(nodes, room_CN, level, take_row(&nominated_rows, block))
 
 
-cdef inline void ignore_lower_nominations(Nodes nodes, double *room_CN, int64_t rank, Py_ssize_t row) noexcept nogil:
-    """Give a row of a plane the room that plane 0 keeps for nominated Pods below its rank."""
+cdef inline void ignore_lower_nominations(Nodes nodes, double *room_CN, int64_t level, Py_ssize_t row) noexcept nogil:
+    """Give a row of a plane the room that plane 0 keeps for nominated Pods below its level."""
     cdef const Unit *other = nodes.nominated_N[row]
     cdef Py_ssize_t column
     while other != NULL:
-        if not other.is_tried and rank_of(other) < rank:
+        if not other.is_tried and level_of(other) < level:
             for column in range(nodes.width):
                 room_CN[column * nodes.size + row] += other.shape.request_C[column]
         other = other.next

@@ -12,7 +12,7 @@
 # Upstream: selectVictimsOnNode and pickOneNodeForPreemption of pkg/scheduler/framework/preemption.
 
 cdef struct Harm:  # of evicting some Pods from a row
-    int64_t highest_rank      # that of the most important victim
+    int64_t highest_level      # that of the most important victim
     int64_t priority_sum      # of all victims, each plus PRIORITY_OFFSET, so that a negative priority cannot lower the sum
     int64_t count             # of the victims
     int64_t start_seconds     # that of the most important victim
@@ -27,8 +27,8 @@ cdef struct RowHarm:  # what the last search on one row has found
 
 cdef inline bint is_less_harm(const Harm *one, Py_ssize_t row, const Harm *other, Py_ssize_t other_row) noexcept nogil:
     """Apply upstream's criteria in their order. Its first, about PodDisruptionBudgets, is left out because a trace has none."""
-    if one.highest_rank != other.highest_rank:
-        return one.highest_rank < other.highest_rank
+    if one.highest_level != other.highest_level:
+        return one.highest_level < other.highest_level
     if one.priority_sum != other.priority_sum:
         return one.priority_sum < other.priority_sum
     if one.count != other.count:
@@ -104,7 +104,7 @@ cdef class VictimSearch:
             if is_unchanged and best != NO_ROW and not is_less_harm(&known_N[row].least, row, &known_N[best].harm, best):
                 continue
             if not is_unchanged or known_N[row].cache_number != cache.number:
-                if best != NO_ROW and needs_victim_above(self.nodes, row, shape, known_N[best].harm.highest_rank):
+                if best != NO_ROW and needs_victim_above(self.nodes, row, shape, known_N[best].harm.highest_level):
                     continue
                 select_victims(self.nodes, row, shape, &known_N[row], NULL)
                 known_N[row].cache_number = cache.number
@@ -114,9 +114,9 @@ cdef class VictimSearch:
         return best
 
 
-cdef inline bint needs_victim_above(Nodes nodes, Py_ssize_t row, const Shape *shape, int64_t rank) noexcept nogil:
-    """Return True if a row without its Pods up to a rank still lacks room. With many priorities, that rules out most candidates."""
-    cdef const double *gained_C = nodes.residents.below(row, rank + 1).used_C
+cdef inline bint needs_victim_above(Nodes nodes, Py_ssize_t row, const Shape *shape, int64_t level) noexcept nogil:
+    """Return True if a row without its Pods up to a level still lacks room. With many priorities, that rules out most candidates."""
+    cdef const double *gained_C = nodes.residents.below(row, level + 1).used_C
     cdef Py_ssize_t column
     cdef bint lacks_room = False
     for column in range(nodes.width):
@@ -141,7 +141,7 @@ cdef int select_victims(Nodes nodes, Py_ssize_t row, const Shape *shape, RowHarm
     if shape.gpu_milli:  # Pods share GPUs, so the request must also fit on the row's single GPUs
         devices = devices_without_victims(nodes, row, shape)
     found.harm.count = 0
-    cdef Unit *other = nodes.residents.below(row, shape.info.priority_rank).first
+    cdef Unit *other = nodes.residents.below(row, shape.info.priority_level).first
     while other != NULL:
         found.least = harm_of(other)  # the last Pod is the least important
         if not reprieve(nodes, other, shape, spare_C, &devices):
@@ -153,7 +153,7 @@ cdef int select_victims(Nodes nodes, Py_ssize_t row, const Shape *shape, RowHarm
 
 cdef inline Harm harm_of(const Unit *pod) noexcept nogil:
     cdef int64_t priority = pod.shape.info.priority
-    return Harm(highest_rank=rank_of(pod), priority_sum=priority + PRIORITY_OFFSET, count=1, start_seconds=pod.start_seconds)
+    return Harm(highest_level=level_of(pod), priority_sum=priority + PRIORITY_OFFSET, count=1, start_seconds=pod.start_seconds)
 
 
 cdef inline void add_harm(Harm *total, const Harm *of_victim) noexcept nogil:

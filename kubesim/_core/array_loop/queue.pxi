@@ -7,7 +7,7 @@
 # moves through the queue as one *entry*, whose ``unit`` is the root. The *screen* takes out only the units that may fit. If that is C in
 # the cohort (A, B, C, D), then C is tried, (A, B) waits again as if it had failed, and (D) keeps the cohort's place.
 #
-# A *rank* is the position of a priority among those of the trace, with 0 for the lowest.
+# A *priority level* is the position of a priority among those of the trace, with 0 for the lowest.
 #
 # A cohort's ``screened_at`` is the value of ``nodes.version``, a count of the changes to nodes, at which it fitted nowhere. A unit's
 # ``attempt_count`` counts its real attempts. Its ``failure_count`` sets its back-off, and includes the retries that the screen has skipped.
@@ -16,7 +16,7 @@ cdef enum:
     DOUBLINGS_MAX = 40  # of a back-off
 
 cdef extern from *:
-    const int64_t ANY_RANK "INT64_MAX"
+    const int64_t ANY_LEVEL "INT64_MAX"
 
 
 @cython.final
@@ -124,12 +124,12 @@ cdef class Queue:
             return self.add(&self.backoff, entry.unit, entry.failed_ns, end_ns)
         return self.activate(entry.unit, entry.failed_ns)
 
-    cdef inline bint on_more_room(self, int64_t rank_max, int64_t now_ns) except -1 nogil:
-        """Requeue the entries up to a priority rank that the end of a Pod or of a nomination may help. Return whether there were any."""
+    cdef inline bint on_more_room(self, int64_t level_max, int64_t now_ns) except -1 nogil:
+        """Requeue the entries up to a priority level that the end of a Pod or of a nomination may help. Return whether there were any."""
         self.screen.round += 1  # the screen must forget which gangs it has refused
-        return self.waiting.count > 0 and self.requeue_helped(rank_max, now_ns)
+        return self.waiting.count > 0 and self.requeue_helped(level_max, now_ns)
 
-    cdef bint requeue_helped(self, int64_t rank_max, int64_t now_ns) except -1 nogil:
+    cdef bint requeue_helped(self, int64_t level_max, int64_t now_ns) except -1 nogil:
         """Do the work of ``on_more_room``. The other entries go round the list once, and so keep their order."""
         cdef Py_ssize_t count = self.waiting.count
         cdef WaitingEntry entry
@@ -139,7 +139,7 @@ cdef class Queue:
             take(&self.waiting, &entry)
             # ``reasons`` is 0 if the unit's selectors allow no node, so that more room cannot help it.
             may_be_helped = self.cohort_member_count > 0 if entry.unit.is_in_cohort else entry.unit.reasons != 0
-            if may_be_helped and rank_of(entry.unit) <= rank_max:
+            if may_be_helped and level_of(entry.unit) <= level_max:
                 self.requeue(&entry, now_ns)
             else:
                 append(&self.waiting, entry)
@@ -186,7 +186,7 @@ cdef class Queue:
 
     cdef inline bint can_join(self, const WaitingEntry *entry, const Unit *root, int failure_count, int64_t now_ns) noexcept nogil:
         """Return whether an entry is a cohort that will move through the queue exactly as the cohort of ``root``."""
-        if not entry.unit.is_in_cohort or entry.failed_ns != now_ns or rank_of(entry.unit) != rank_of(root):
+        if not entry.unit.is_in_cohort or entry.failed_ns != now_ns or level_of(entry.unit) != level_of(root):
             return False
         return self.backoff_ns(entry.unit.failure_count) == self.backoff_ns(failure_count)
 
@@ -234,14 +234,14 @@ cdef void remove_from_heap(Heap *heap, const Unit *unit) noexcept:
 cdef inline int64_t sort_key_of(const Unit *unit, int64_t backoff_end_ns) noexcept nogil:
     """Return a number that sorts by the end of the back-off, and then by descending priority.
 
-    Back-offs end on whole seconds, so subtracting a rank, which is below 10^9, cannot change their order.
+    Back-offs end on whole seconds, so subtracting a level, which is below 10^9, cannot change their order.
     """
-    return backoff_end_ns - rank_of(unit)
+    return backoff_end_ns - level_of(unit)
 
 
 cdef inline int64_t backoff_end_of(const QueuedEntry *entry) noexcept nogil:
     """Invert ``sort_key_of``."""
-    return entry.sort_key + rank_of(entry.unit)
+    return entry.sort_key + level_of(entry.unit)
 
 
 cdef inline QueuedEntry *first_entry(Heap *heap) noexcept nogil:

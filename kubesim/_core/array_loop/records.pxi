@@ -27,7 +27,7 @@ cdef extern from *:
 cdef struct TemplateInfo:  # what the scheduler reads in a template
     int64_t mask           # the number of the set of rows that its selectors and tolerations allow
     int64_t priority
-    int64_t priority_rank  # orders the priorities of the trace, from 0 up; a run that takes jobs leaves gaps for new ones
+    int64_t priority_level  # orders the priorities of the trace, from 0 up; a run that takes jobs leaves gaps for new ones
     int64_t may_preempt    # whether it may evict Pods of a lower priority
     int64_t gpu_share      # the thousandths of one GPU that it requests
 
@@ -70,7 +70,7 @@ cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, boun
     uint8_t exit_state       # how it will end unless it is interrupted; not set if a ``ProgressTracker`` decides that
     uint8_t end_state        # how it has ended, or NOT_ENDED
     uint8_t is_working       # whether its containers run
-    int64_t start_seconds    # its start time, which ranks it as a victim of preemption
+    int64_t start_seconds    # its start time, which orders it as a victim of preemption
     int64_t binding          # orders the Pods by when they were bound
     Shape shape              # of its first Pod
 
@@ -115,8 +115,8 @@ cdef inline bint are_equal_counts(const RejectionCounts *one, const RejectionCou
     return not memcmp(one, other, sizeof(RejectionCounts))
 
 
-cdef inline int64_t rank_of(const Unit *unit) noexcept nogil:
-    return unit.shape.info.priority_rank
+cdef inline int64_t level_of(const Unit *unit) noexcept nogil:
+    return unit.shape.info.priority_level
 
 
 cdef inline bint has_ended(const Unit *unit) noexcept nogil:

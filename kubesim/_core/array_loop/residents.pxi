@@ -1,33 +1,33 @@
 # The *residents* of each row (node): the Pods that are bound to it, in the order in which preemption tries to spare them.
 #
-# A *rank* is the position of a priority among those of the trace, with 0 for the lowest. A row has a *level* for each rank that has Pods
-# on it, so the cost depends on the Pods of one node, and not on the number of priorities. A level sums up its Pods and all lower ones.
-# For example, a row has the list A, B (rank 70, 5 cores together), C (rank 12, 1 core), D, E (rank 0, 2 cores together):
+# A *priority level* is the position of a priority among those of the trace, with 0 for the lowest. A row has a *tier* for each level that
+# has Pods on it, so the cost depends on the Pods of one node, and not on the number of priorities. A tier sums up its Pods and all lower
+# ones. For example, a row has the list A, B (level 70, 5 cores together), C (level 12, 1 core), D, E (level 0, 2 cores together):
 #
-#     level    0       1     2     3
-#     rank             0     12    70
+#     tier     0       1     2     3
+#     level            0     12    70
 #     first    NULL    D     C     A
 #     cores    0       2     3     8
 #
-# Two ranks are below 40. So a Pod of that rank reads in level 2 that it could evict the Pods from C on, and would gain 3 cores.
+# Two levels are below 40. So a Pod of that level reads in tier 2 that it could evict the Pods from C on, and would gain 3 cores.
 
-cdef int64_t NOT_STARTED = INT64_MAX  # the ``start_seconds`` of a Pod that does not run yet, which makes it the first victim of its rank
+cdef int64_t NOT_STARTED = INT64_MAX  # the ``start_seconds`` of a Pod that does not run yet, which makes it the first victim of its level
 
 cdef enum:
-    FIRST_RANKS = 16  # how many ranks a row has room for at first, a power of two; shrinks to 2
-    NO_RANK = 0x7FFFFFFF
+    FIRST_LEVELS = 16  # how many levels a row has room for at first, a power of two; shrinks to 2
+    NO_LEVEL = 0x7FFFFFFF
 
 
-cdef struct Level:
-    Unit *first  # as upstream sorts victims, the Pods of a rank that started earlier come first
+cdef struct Tier:
+    Unit *first  # as upstream sorts victims, the Pods of a level that started earlier come first
     double used_C[REASONS_MAX]  # the sum of the requests from ``first`` to the end of the list
 
 
-cdef struct Levels:  # of one row
-    int32_t *ranks   # those of the levels from 1 on, and then NO_RANK at least once
-    Level *items
-    int32_t count    # the index of the highest level
-    int32_t capacity  # the length of ``ranks``, a multiple of FIRST_RANKS
+cdef struct Tiers:  # of one row
+    int32_t *levels   # those of the tiers from 1 on, and then NO_LEVEL at least once
+    Tier *items
+    int32_t count    # the index of the highest tier
+    int32_t capacity  # the length of ``levels``, a multiple of FIRST_LEVELS
     Unit *last       # the least important Pod
 
 
@@ -35,127 +35,127 @@ cdef struct Levels:  # of one row
 cdef class Residents:
     """Only a run with several priorities has these lists."""
 
-    cdef Memory memory     # allocates the levels
-    cdef Levels *levels_N  # of each row
-    cdef Level empty       # level 0 of the rows that have never had a Pod
+    cdef Memory memory     # allocates the tiers
+    cdef Tiers *tiers_N  # of each row
+    cdef Tier empty       # tier 0 of the rows that have never had a Pod
     cdef Py_ssize_t size   # the number of rows
 
     def __cinit__(self, Py_ssize_t size, Memory memory):
         cdef Py_ssize_t row
         self.memory = memory
         self.size = size
-        self.levels_N = <Levels *> memory.zeroed(size * sizeof(Levels))
+        self.tiers_N = <Tiers *> memory.zeroed(size * sizeof(Tiers))
         for row in range(size):
-            self.levels_N[row].items = &self.empty
+            self.tiers_N[row].items = &self.empty
 
-    cdef inline Level *below(self, Py_ssize_t row, int64_t rank) noexcept nogil:
-        """Return the level that sums up a row's Pods of a lower priority."""
-        return &self.levels_N[row].items[count_below(&self.levels_N[row], rank)]
+    cdef inline Tier *below(self, Py_ssize_t row, int64_t level) noexcept nogil:
+        """Return the tier that sums up a row's Pods of a lower priority."""
+        return &self.tiers_N[row].items[count_below(&self.tiers_N[row], level)]
 
     cdef bint has_pods_below(self, int64_t priority) noexcept nogil:
         """Return whether some Pod on any row has a lower priority."""
         cdef Py_ssize_t row
         for row in range(self.size):
-            if self.levels_N[row].last != NULL and self.levels_N[row].last.shape.info.priority < priority:
+            if self.tiers_N[row].last != NULL and self.tiers_N[row].last.shape.info.priority < priority:
                 return True
         return False
 
     cdef inline int add(self, Unit *pod) except -1 nogil:
-        """Append a Pod that has just got its row to the Pods of its rank."""
+        """Append a Pod that has just got its row to the Pods of its level."""
         pod.start_seconds = NOT_STARTED
-        pod.next = self.below(pod.row, rank_of(pod)).first
-        pod.previous = self.levels_N[pod.row].last if pod.next == NULL else pod.next.previous
+        pod.next = self.below(pod.row, level_of(pod)).first
+        pod.previous = self.tiers_N[pod.row].last if pod.next == NULL else pod.next.previous
         self.insert(pod)
 
     cdef int insert(self, Unit *pod) except -1 nogil:
         """Put a Pod between the neighbours to which it points. That also undoes the last ``remove`` that is not undone yet."""
-        cdef Levels *levels = &self.levels_N[pod.row]
-        if levels.count + 1 >= levels.capacity:
-            self.grow(levels)
-        cdef Py_ssize_t index = count_below(levels, rank_of(pod))
-        if levels.ranks[index] != rank_of(pod):
-            insert_level(levels, index, rank_of(pod))
-        if not has_equal_rank(pod, pod.previous):
-            levels.items[index + 1].first = pod
-        adjoin(levels, pod.previous, pod)
-        adjoin(levels, pod, pod.next)
-        count_above(levels, index, pod, 1)
+        cdef Tiers *tiers = &self.tiers_N[pod.row]
+        if tiers.count + 1 >= tiers.capacity:
+            self.grow(tiers)
+        cdef Py_ssize_t index = count_below(tiers, level_of(pod))
+        if tiers.levels[index] != level_of(pod):
+            insert_tier(tiers, index, level_of(pod))
+        if not has_equal_level(pod, pod.previous):
+            tiers.items[index + 1].first = pod
+        adjoin(tiers, pod.previous, pod)
+        adjoin(tiers, pod, pod.next)
+        count_above(tiers, index, pod, 1)
 
     cdef void remove(self, const Unit *pod) noexcept nogil:
-        cdef Levels *levels = &self.levels_N[pod.row]
-        cdef Py_ssize_t index = count_below(levels, rank_of(pod))
-        adjoin(levels, pod.previous, pod.next)
-        count_above(levels, index, pod, -1)
-        if levels.items[index + 1].first == pod:
-            levels.items[index + 1].first = pod.next
-            if not has_equal_rank(pod, pod.next):
-                remove_level(levels, index)
+        cdef Tiers *tiers = &self.tiers_N[pod.row]
+        cdef Py_ssize_t index = count_below(tiers, level_of(pod))
+        adjoin(tiers, pod.previous, pod.next)
+        count_above(tiers, index, pod, -1)
+        if tiers.items[index + 1].first == pod:
+            tiers.items[index + 1].first = pod.next
+            if not has_equal_level(pod, pod.next):
+                remove_tier(tiers, index)
 
     cdef inline void move_ahead_of_unstarted(self, Unit *pod) noexcept nogil:
         """Sort a Pod that has started. Pods start in the order of their binding, so it passes only those that ended without running."""
-        cdef Levels *levels = &self.levels_N[pod.row]
+        cdef Tiers *tiers = &self.tiers_N[pod.row]
         cdef Unit *passed
-        while has_equal_rank(pod, pod.previous) and pod.previous.start_seconds == NOT_STARTED:
+        while has_equal_level(pod, pod.previous) and pod.previous.start_seconds == NOT_STARTED:
             passed = pod.previous
-            adjoin(levels, passed.previous, pod)
-            adjoin(levels, passed, pod.next)
-            adjoin(levels, pod, passed)
-            if not has_equal_rank(pod, pod.previous):
-                levels.items[count_below(levels, rank_of(pod)) + 1].first = pod
+            adjoin(tiers, passed.previous, pod)
+            adjoin(tiers, passed, pod.next)
+            adjoin(tiers, pod, passed)
+            if not has_equal_level(pod, pod.previous):
+                tiers.items[count_below(tiers, level_of(pod)) + 1].first = pod
 
-    cdef int grow(self, Levels *levels) except -1 nogil:
-        """Give a row room for more levels. Its former arrays are freed with the run."""
-        cdef Levels old = levels[0]
+    cdef int grow(self, Tiers *tiers) except -1 nogil:
+        """Give a row room for more tiers. Its former arrays are freed with the run."""
+        cdef Tiers old = tiers[0]
         cdef Py_ssize_t index
-        levels.capacity = max(2 * old.capacity, <int32_t> FIRST_RANKS)
-        levels.ranks = <int32_t *> self.memory.zeroed(levels.capacity * (sizeof(int32_t) + sizeof(Level)))
-        levels.items = <Level *> (levels.ranks + levels.capacity)
-        memcpy(levels.items, old.items, (old.count + 1) * sizeof(Level))
-        for index in range(levels.capacity):
-            levels.ranks[index] = old.ranks[index] if index < old.count else NO_RANK
+        tiers.capacity = max(2 * old.capacity, <int32_t> FIRST_LEVELS)
+        tiers.levels = <int32_t *> self.memory.zeroed(tiers.capacity * (sizeof(int32_t) + sizeof(Tier)))
+        tiers.items = <Tier *> (tiers.levels + tiers.capacity)
+        memcpy(tiers.items, old.items, (old.count + 1) * sizeof(Tier))
+        for index in range(tiers.capacity):
+            tiers.levels[index] = old.levels[index] if index < old.count else NO_LEVEL
 
 
-cdef inline Py_ssize_t count_below(const Levels *levels, int32_t rank) noexcept nogil:
-    """Return how many of a row's ranks are lower. Vector instructions compare them all faster than a search could branch."""
+cdef inline Py_ssize_t count_below(const Tiers *tiers, int32_t level) noexcept nogil:
+    """Return how many of a row's levels are lower. Vector instructions compare them all faster than a search could branch."""
     cdef int32_t count = 0
     cdef Py_ssize_t index
-    for index in range(levels.capacity & -<int> FIRST_RANKS):  # the mask shows the compiler that no single ranks are left over
-        count += levels.ranks[index] < rank
+    for index in range(tiers.capacity & -<int> FIRST_LEVELS):  # the mask shows the compiler that no single levels are left over
+        count += tiers.levels[index] < level
     return count
 
 
-cdef inline void insert_level(Levels *levels, Py_ssize_t index, int32_t rank) noexcept nogil:
-    """Add a level without Pods of its own above the one at ``index``."""
-    memmove(levels.ranks + index + 1, levels.ranks + index, (levels.count - index) * sizeof(int32_t))
-    memmove(levels.items + index + 1, levels.items + index, (levels.count - index + 1) * sizeof(Level))
-    levels.ranks[index] = rank
-    levels.count += 1
+cdef inline void insert_tier(Tiers *tiers, Py_ssize_t index, int32_t level) noexcept nogil:
+    """Add a tier without Pods of its own above the one at ``index``."""
+    memmove(tiers.levels + index + 1, tiers.levels + index, (tiers.count - index) * sizeof(int32_t))
+    memmove(tiers.items + index + 1, tiers.items + index, (tiers.count - index + 1) * sizeof(Tier))
+    tiers.levels[index] = level
+    tiers.count += 1
 
 
-cdef inline void remove_level(Levels *levels, Py_ssize_t index) noexcept nogil:
-    """Undo ``insert_level``."""
-    levels.count -= 1
-    memmove(levels.ranks + index, levels.ranks + index + 1, (levels.count - index + 1) * sizeof(int32_t))
-    memmove(levels.items + index + 1, levels.items + index + 2, (levels.count - index) * sizeof(Level))
+cdef inline void remove_tier(Tiers *tiers, Py_ssize_t index) noexcept nogil:
+    """Undo ``insert_tier``."""
+    tiers.count -= 1
+    memmove(tiers.levels + index, tiers.levels + index + 1, (tiers.count - index + 1) * sizeof(int32_t))
+    memmove(tiers.items + index + 1, tiers.items + index + 2, (tiers.count - index) * sizeof(Tier))
 
 
-cdef inline void count_above(Levels *levels, Py_ssize_t index, const Unit *pod, int sign) noexcept nogil:
-    """Count a Pod's requests in the levels above the one at ``index``. With a ``sign`` of -1, take them off."""
+cdef inline void count_above(Tiers *tiers, Py_ssize_t index, const Unit *pod, int sign) noexcept nogil:
+    """Count a Pod's requests in the tiers above the one at ``index``. With a ``sign`` of -1, take them off."""
     cdef Py_ssize_t higher
-    for higher in range(index + 1, levels.count + 1):
-        add_amounts(levels.items[higher].used_C, pod.shape.request_C, sign)
+    for higher in range(index + 1, tiers.count + 1):
+        add_amounts(tiers.items[higher].used_C, pod.shape.request_C, sign)
 
 
-cdef inline bint has_equal_rank(const Unit *pod, const Unit *neighbour) noexcept nogil:
-    return neighbour != NULL and rank_of(neighbour) == rank_of(pod)
+cdef inline bint has_equal_level(const Unit *pod, const Unit *neighbour) noexcept nogil:
+    return neighbour != NULL and level_of(neighbour) == level_of(pod)
 
 
-cdef inline void adjoin(Levels *levels, Unit *one, Unit *following) noexcept nogil:
+cdef inline void adjoin(Tiers *tiers, Unit *one, Unit *following) noexcept nogil:
     """Make two Pods neighbours. NULL stands for an end of the list."""
     if one != NULL:
         one.next = following
     if following == NULL:
-        levels.last = one
+        tiers.last = one
     else:
         following.previous = one
 

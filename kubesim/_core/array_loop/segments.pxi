@@ -9,14 +9,14 @@
 cdef bint place_segments(Placer placer, Shape *shape, Py_ssize_t first_pod, Py_ssize_t size, bint has_limits) except -1 nogil:
     """Do ``Placer.place``."""
     cdef Topology topology = topology_of(placer.domains, placer.view.job_of(first_pod))
-    cdef Py_ssize_t rank = 0, number, row
+    cdef Py_ssize_t position = 0, number, row
     placer.view.read_requests(shape, first_pod)
     count_room(placer, shape, &topology, size, has_limits)
     if not placer.domains.choose(topology.segment_size, size):
         return False
     while placer.placed.count < size:
-        number = placer.domains.chosen[rank]
-        rank += 1
+        number = placer.domains.chosen[position]
+        position += 1
         select_domain(placer, &topology, number)
         for _ in range(placer.domains.items[number].pod_count):
             row = row_in_domain(placer, shape, has_limits)

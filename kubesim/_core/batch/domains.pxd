@@ -20,7 +20,7 @@ cdef struct Domain:
     int64_t room       # the Pods that fit there, as ``add_room`` has counted them
     int64_t usable     # ``add_room`` keeps this at the part of that room which whole segments fill
     int64_t pod_count  # after ``choose``: the Pods that it gets
-    int64_t rank       # after ``choose``, if it gets any: its index in ``chosen``
+    int64_t position   # after ``choose``, if it gets any: its index in ``chosen``
 
 
 @cython.final

@@ -57,7 +57,7 @@ cdef class Domains:
         That is 0 if some segment finds no domain. One that has taken a segment has even less room, so it takes the next ones too until it
         is full.
         """
-        cdef Py_ssize_t number, best_number = 0, rank = 0
+        cdef Py_ssize_t number, best_number = 0, position = 0
         cdef Domain *domain
         cdef Domain *best
         while pod_count:
@@ -70,8 +70,8 @@ cdef class Domains:
             if best == NULL:
                 return 0
             best.pod_count = min(best.room // segment_size * segment_size, pod_count)
-            best.rank = rank
-            self.chosen[rank] = best_number
-            rank += 1
+            best.position = position
+            self.chosen[position] = best_number
+            position += 1
             pod_count -= best.pod_count
-        return rank
+        return position

@@ -73,11 +73,11 @@ cdef Py_ssize_t count_fitting(KeptReservations kept, const Reservation *leader, 
 
 
 cdef inline int copy_reservation(KeptReservations kept, const Reservation *leader, Reservation *follower) except -1:
-    """Overwrite a follower with its leader's reservation. It keeps its unit, its rank, and the memory of its bookings."""
+    """Overwrite a follower with its leader's reservation. It keeps its unit, its position, and the memory of its bookings."""
     cdef size_t size_bytes = leader.booking_count * kept.timeline.booked.shape[1] * sizeof(int64_t)
     cdef Reservation copy = leader[0]
     copy.unit = follower.unit
-    copy.rank = follower.rank
+    copy.position = follower.position
     copy.bookings = follower.bookings
     if size_bytes:
         if not follower.booking_count:

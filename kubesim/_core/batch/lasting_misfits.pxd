@@ -15,7 +15,7 @@ cdef class LastingMisfits:
     cdef Py_ssize_t width       # the number of resources
     cdef double slack           # a misfit has no room even if its key is lower by this much
 
-    cdef Ranked *rank_Q         # the misfits, in the queue's order
+    cdef Ranked *place_Q        # the misfits, in the queue's order
     cdef int64_t *request_QR    # the least that a Pod of each requests
     cdef Py_ssize_t count, capacity
     cdef Py_ssize_t cursor      # the present plan has passed the misfits before this position
@@ -31,6 +31,6 @@ cdef class LastingMisfits:
     cdef void clear(self) noexcept
     cdef void end_plan(self) noexcept
     cdef bint advance(self, const Ranked *end) except -1
-    cdef int insert(self, Ranked rank) except -1
+    cdef int insert(self, Ranked place) except -1
     cdef void remove_at(self, Py_ssize_t position) noexcept
     cdef void discard(self, Py_ssize_t job) noexcept

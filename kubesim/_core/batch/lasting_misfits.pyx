@@ -49,7 +49,7 @@ cdef class LastingMisfits:
         self.most_room_R = <int64_t *> zeroed(self.width * sizeof(int64_t))
 
     def __dealloc__(self):
-        PyMem_Free(self.rank_Q)
+        PyMem_Free(self.place_Q)
         PyMem_Free(self.request_QR)
         PyMem_Free(self.is_member_J)
         PyMem_Free(self.row_G)
@@ -72,7 +72,7 @@ cdef class LastingMisfits:
     cdef void clear(self) noexcept:
         """Between two plans, remove all misfits."""
         cdef Ranked misfit
-        for misfit in self.rank_Q[: self.count]:
+        for misfit in self.place_Q[: self.count]:
             self.is_member_J[misfit.job] = False
         self.count = 0
 
@@ -97,31 +97,31 @@ cdef class LastingMisfits:
         self.cursor = end_position
         return False
 
-    cdef int insert(self, Ranked rank) except -1:
+    cdef int insert(self, Ranked place) except -1:
         """Insert a job at the cursor, which must be its place in the order, and move the cursor past it."""
         cdef size_t request_bytes = self.width * sizeof(int64_t)
         if self.count == self.capacity:
-            self.rank_Q = <Ranked *> reallocate(self.rank_Q, (2 * self.capacity + 16) * sizeof(Ranked))
+            self.place_Q = <Ranked *> reallocate(self.place_Q, (2 * self.capacity + 16) * sizeof(Ranked))
             self.request_QR = <int64_t *> reallocate(self.request_QR, (2 * self.capacity + 16) * request_bytes)
             self.capacity = 2 * self.capacity + 16
         move_tail(self, self.cursor, self.cursor + 1)
-        cdef const int64_t *request_R = &self.index.order.job_filter.size_JX[rank.job, <int> REQUESTS]
-        self.rank_Q[self.cursor] = rank
+        cdef const int64_t *request_R = &self.index.order.job_filter.size_JX[place.job, <int> REQUESTS]
+        self.place_Q[self.cursor] = place
         memcpy(self.request_QR + self.cursor * self.width, request_R, request_bytes)
-        self.is_member_J[rank.job] = True
+        self.is_member_J[place.job] = True
         self.cursor += 1
         return 0
 
     cdef void remove_at(self, Py_ssize_t position) noexcept:
         """Remove a misfit that the cursor has not passed."""
-        self.is_member_J[self.rank_Q[position].job] = False
+        self.is_member_J[self.place_Q[position].job] = False
         move_tail(self, position + 1, position)
 
     cdef void discard(self, Py_ssize_t job) noexcept:
         """Between two plans, remove a job if it is a misfit."""
         cdef Py_ssize_t position = 0
         if self.is_member_J[job]:
-            while self.rank_Q[position].job != job:
+            while self.place_Q[position].job != job:
                 position += 1
             self.remove_at(position)
 
@@ -129,19 +129,19 @@ cdef class LastingMisfits:
 cdef inline void move_tail(LastingMisfits self, Py_ssize_t source, Py_ssize_t target) noexcept:
     """Shift the misfits from position ``source`` to the end, so that they begin at ``target``."""
     cdef Py_ssize_t tail_count = self.count - source
-    memmove(self.rank_Q + target, self.rank_Q + source, tail_count * sizeof(Ranked))
+    memmove(self.place_Q + target, self.place_Q + source, tail_count * sizeof(Ranked))
     memmove(self.request_QR + target * self.width, self.request_QR + source * self.width, tail_count * self.width * sizeof(int64_t))
     self.count = target + tail_count
 
 
-cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *rank) noexcept:
-    """Return the first position from the cursor on whose misfit does not precede a rank, by binary search."""
+cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *place) noexcept:
+    """Return the first position from the cursor on whose misfit does not precede a place, by binary search."""
     cdef Py_ssize_t middle
     cdef Py_ssize_t low = self.cursor
     cdef Py_ssize_t high = self.count
     while low < high:
         middle = (low + high) // 2
-        if precedes(&self.rank_Q[middle], rank):
+        if precedes(&self.place_Q[middle], place):
             low = middle + 1
         else:
             high = middle
@@ -164,7 +164,7 @@ cdef Py_ssize_t next_within_most_room(LastingMisfits self, Py_ssize_t end) noexc
 
 cdef bint has_gained_room(LastingMisfits self) except -1:
     """Return whether a gained row has room for one Pod of the misfit at the cursor."""
-    cdef const Ranked *rank = &self.rank_Q[self.cursor]
+    cdef const Ranked *place = &self.place_Q[self.cursor]
     cdef const int64_t *request_R = self.request_QR + self.cursor * self.width
     cdef int64_t *room_R
     cdef Py_ssize_t gained
@@ -172,8 +172,8 @@ cdef bint has_gained_room(LastingMisfits self) except -1:
     for gained in range(self.gained_count):
         room_R = self.room_GR + gained * self.width
         # The cached room is an upper bound, so the real room is read only if the request is within that.
-        if is_within(request_R, room_R, self.width) and is_allowed(self, rank.job, self.row_G[gained]):
-            read_room(self, room_R, self.row_G[gained], rank)
+        if is_within(request_R, room_R, self.width) and is_allowed(self, place.job, self.row_G[gained]):
+            read_room(self, room_R, self.row_G[gained], place)
             has_read = True
             if is_within(request_R, room_R, self.width):
                 return True
@@ -186,10 +186,10 @@ cdef inline bint is_allowed(LastingMisfits self, Py_ssize_t job, Py_ssize_t row)
     return self.resources.allowed_MN[self.resources.mask_J[job], row]
 
 
-cdef inline int read_room(LastingMisfits self, int64_t *room_R, Py_ssize_t row, const Ranked *rank) except -1:
-    """Write a node's room for the job of this rank to ``room_R``."""
-    cdef RankedPod first_pod = ranked_unit(rank[0], self.resources.jobs.first_pod_J[rank.job])
-    first_pod.rank.key -= self.slack
+cdef inline int read_room(LastingMisfits self, int64_t *room_R, Py_ssize_t row, const Ranked *place) except -1:
+    """Write a node's room for the job of this place to ``room_R``."""
+    cdef RankedPod first_pod = ranked_unit(place[0], self.resources.jobs.first_pod_J[place.job])
+    first_pod.place.key -= self.slack
     cdef const int64_t *room_C = self.index.room_for(row, &first_pod)
     cdef Py_ssize_t resource
     for resource in range(self.width):

@@ -12,7 +12,7 @@ from kubesim._core.batch.quota cimport Quota
 
 
 cdef struct OwnerLine:  # the waiting jobs of one owner
-    Item *heap          # (rank, job); a job that has left stays until it comes to the top
+    Item *heap          # (position, job); a job that has left stays until it comes to the top
     Py_ssize_t count, capacity
     Py_ssize_t head     # the top of the heap, or -1
     Item reserver       # the first job that can ever start, which mostly is the head; its value is -1 if there is none
@@ -28,8 +28,8 @@ cdef class OwnerHeads(QuotaGuard):
     cdef OwnerLine *lines           # by owner
     cdef Py_ssize_t owner_count
     cdef int64_t[:, ::1] spare_OK   # what the head leaves of the quota at ``needed_ns``
-    cdef const int64_t[::1] rank_J  # only if ``has_fixed_ranks``
-    cdef bint has_fixed_ranks
+    cdef const int64_t[::1] position_J  # only if ``has_fixed_positions``
+    cdef bint has_fixed_positions
     cdef uint8_t[::1] is_listed_J   # whether a heap has the job
     cdef int64_t trial_passes       # counts the passes over the queue if trials can refuse a head
 

@@ -26,9 +26,9 @@ import numpy as np
 
 @cython.final
 cdef class OwnerHeads(QuotaGuard):
-    """The heads of all owners. ``rank_J`` orders the jobs of each owner, or is None if each ranking may change that."""
+    """The heads of all owners. ``position_J`` orders the jobs of each owner, or is None if each ranking may change that."""
 
-    def __init__(self, EasyReservation easy not None, rank_J):
+    def __init__(self, EasyReservation easy not None, position_J):
         cdef Py_ssize_t owner
         self.easy = easy
         self.forecast = easy.forecast
@@ -39,9 +39,9 @@ cdef class OwnerHeads(QuotaGuard):
             self.lines[owner].head = -1
         self.spare_OK = np.zeros((self.owner_count, self.quota.width), np.int64)
         self.is_listed_J = np.zeros(self.quota.owner_J.shape[0], np.uint8)
-        self.has_fixed_ranks = rank_J is not None
-        if self.has_fixed_ranks:
-            self.rank_J = rank_J
+        self.has_fixed_positions = position_J is not None
+        if self.has_fixed_positions:
+            self.position_J = position_J
 
     def __dealloc__(self):
         cdef Py_ssize_t owner
@@ -52,15 +52,15 @@ cdef class OwnerHeads(QuotaGuard):
     cdef int job_changed(self, Py_ssize_t job, Order order) except -1:
         """Note that a unit of a job has a new state."""
         cdef OwnerLine *line = &self.lines[self.quota.owner_J[job]]
-        if self.has_fixed_ranks and self.forecast.jobs.queued_J[job] and not self.is_listed_J[job]:
-            add(self, line, Item(self.rank_J[job], job))
+        if self.has_fixed_positions and self.forecast.jobs.queued_J[job] and not self.is_listed_J[job]:
+            add(self, line, Item(self.position_J[job], job))
         line.version = 0
         return find_head(self, line, order)
 
     cdef int begin(self, Order order, bint has_trials) except -1:
         """Begin a pass over the queue, which has just been ranked."""
         self.trial_passes += has_trials
-        if self.has_fixed_ranks:
+        if self.has_fixed_positions:
             return 0
         cdef const int64_t[::1] job_Q = order.members_Q()
         cdef Py_ssize_t position

@@ -18,7 +18,7 @@ cdef enum:
 
 cdef struct Reservation:
     Py_ssize_t unit
-    int64_t rank            # its job's position in the queue's order
+    int64_t position        # its job's position in the queue's order
     int64_t shape           # equal only for units that fit in the same places
     int64_t start_ns        # UNBOOKED; or ENDLESS if there is no time at which the unit fits
     int64_t length_ns
@@ -47,8 +47,8 @@ cdef class KeptReservations:
     cdef uint8_t[::1] listing_P        # by unit: UNLISTED, LISTED or LEFT
     cdef Fifo newcomers                # the units that may have joined the queue since ``follow_queue``
     cdef bint has_leavers              # whether any unit is LEFT
-    cdef int64_t[::1] rank_J
-    cdef bint has_fixed_ranks
+    cdef int64_t[::1] position_J
+    cdef bint has_fixed_positions
     cdef bint is_sorted                # false after ``put_first``
 
     cdef int64_t round                 # each reservation may move once in a round

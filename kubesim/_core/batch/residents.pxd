@@ -10,8 +10,8 @@ from kubesim._core.batch.node_resources cimport UnitRequest
 from kubesim._core.batch.order cimport Ranked, RankedOrder
 
 
-cdef struct RankedPod:  # a Pod with its place in the order: by the rank of its job, and then by its unit
-    Ranked rank
+cdef struct RankedPod:  # a Pod with its place in the order: by that of its job, and then by its unit
+    Ranked place
     int32_t unit
     int32_t pod
 
@@ -59,10 +59,10 @@ cdef class ResidentIndex(NodeIndex):
     cdef int find_among(self, const UnitRequest *request, RankedPod claimant, const int32_t *rows, Py_ssize_t row_count) except -1
 
 
-cdef inline RankedPod ranked_unit(Ranked rank, Py_ssize_t unit) noexcept:
-    """Return the first Pod of a unit, whose job has this rank."""
+cdef inline RankedPod ranked_unit(Ranked place, Py_ssize_t unit) noexcept:
+    """Return the first Pod of a unit, whose job has this place."""
     cdef RankedPod first
-    first.rank = rank
+    first.place = place
     first.unit = first.pod = unit
     return first
 
@@ -77,9 +77,9 @@ cdef inline RankedPod behind_all() noexcept:
 
 cdef inline bint is_ahead(const RankedPod *first, const RankedPod *second) noexcept:
     """As ``precedes`` for jobs, since units are numbered in the order of their jobs. No Pod of a gang is ahead of another."""
-    if first.rank.priority != second.rank.priority:
-        return first.rank.priority > second.rank.priority
-    return first.rank.key < second.rank.key or (first.rank.key <= second.rank.key and first.unit < second.unit)
+    if first.place.priority != second.place.priority:
+        return first.place.priority > second.place.priority
+    return first.place.key < second.place.key or (first.place.key <= second.place.key and first.unit < second.unit)
 
 
 cdef inline void sink(RankedPod *items, Py_ssize_t position, RankedPod item) noexcept:

@@ -37,7 +37,7 @@ cdef double ROUNDING_SECONDS = 1e-4  # more than the error of an extrapolated ke
 
 @cython.final
 cdef class ResidentIndex(NodeIndex):
-    """An index in which the price of room is the rank of the first Pod that it displaces.
+    """An index in which the price of room is the place of the first Pod that it displaces.
 
     The caller keeps ``now_ns`` up to date, and calls ``note_change`` for the nodes of a job that has lost work. ``is_steady`` says that
     each job with a node works at speed 1, without a break. Nodes may close and open again, but none may be added.
@@ -95,7 +95,7 @@ cdef class ResidentIndex(NodeIndex):
             residents.ranked_ns = self.now_ns
             for position in range(residents.stack.count):
                 resident = residents.stack.items[position]
-                resident.rank = self.order.as_ranked(resident.rank.job)
+                resident.place = self.order.as_ranked(resident.place.job)
                 sink(residents.stack.items, position, resident)
         return &residents.stack
 
@@ -132,10 +132,10 @@ cdef class ResidentIndex(NodeIndex):
         self.best = vacancy_of(-1, claimant)
         if good_enough == NULL:
             self.good_enough = behind_all()
-            return self.search(request, price_min=FREE, price_max=price_above(self, claimant.rank))
+            return self.search(request, price_min=FREE, price_max=price_above(self, claimant.place))
         # With both limits at one price, all nodes that are cheap enough count as equal, and are visited in the order of their rows.
         self.good_enough = good_enough[0]
-        cdef double accepted_price = price_above(self, good_enough.rank)
+        cdef double accepted_price = price_above(self, good_enough.place)
         return self.search(request, price_min=accepted_price, price_max=accepted_price)
 
     cdef int find_among(self, const UnitRequest *request, RankedPod claimant, const int32_t *rows, Py_ssize_t row_count) except -1:
@@ -158,7 +158,7 @@ cdef class ResidentIndex(NodeIndex):
         self.offer(self.room_without(row, 0), FREE)
         for resident in residents.items[: residents.count]:
             give_way(self, resident.pod)
-            if self.offer(self.room_C, price_of(self, resident.rank, self.now_ns)):
+            if self.offer(self.room_C, price_of(self, resident.place, self.now_ns)):
                 break
         return 0
 
@@ -183,7 +183,7 @@ cdef class ResidentIndex(NodeIndex):
             give_way(self, vacancy.displaced.pod)
         self.best = vacancy
         if is_ahead(&vacancy.displaced, &self.good_enough):
-            self.price_max = min(self.price_max, price_above(self, vacancy.displaced.rank))
+            self.price_max = min(self.price_max, price_above(self, vacancy.displaced.place))
         else:
             self.price_max = -INFINITY  # ends the search
         return 0
@@ -199,7 +199,7 @@ cdef inline bint is_cheap_enough(ResidentIndex self, Py_ssize_t row) except -1:
     cdef RankedPod resident
     self.room_without(row, 0)
     for resident in residents.stack.items[: residents.stack.count]:
-        if price_of(self, resident.rank, residents.ranked_ns) > self.price_max:
+        if price_of(self, resident.place, residents.ranked_ns) > self.price_max:
             break
         give_way(self, resident.pod)
     return self.resources.count_on_node(self.room_C, self.request) > 0
@@ -225,13 +225,13 @@ cdef inline int give_way(ResidentIndex self, Py_ssize_t pod) except -1:
     return 0
 
 
-cdef inline double price_of(ResidentIndex self, Ranked rank, int64_t ranked_ns) noexcept:
-    """Return the price of displacing a job that had this rank at ``ranked_ns``."""
-    cdef double first_key = rank.key - self.drift * ranked_ns * 1e-9
-    return 2 * KEY_MAX * rank.priority - min(max(first_key, -KEY_MAX), KEY_MAX)
+cdef inline double price_of(ResidentIndex self, Ranked place, int64_t ranked_ns) noexcept:
+    """Return the price of displacing a job that had this place at ``ranked_ns``."""
+    cdef double first_key = place.key - self.drift * ranked_ns * 1e-9
+    return 2 * KEY_MAX * place.priority - min(max(first_key, -KEY_MAX), KEY_MAX)
 
 
-cdef inline double price_above(ResidentIndex self, Ranked rank) noexcept:
-    """Return an upper bound of the prices in the index of the jobs from this rank on."""
-    rank.key -= ROUNDING_SECONDS + self.jump
-    return price_of(self, rank, self.now_ns)
+cdef inline double price_above(ResidentIndex self, Ranked place) noexcept:
+    """Return an upper bound of the prices in the index of the jobs from this place on."""
+    place.key -= ROUNDING_SECONDS + self.jump
+    return price_of(self, place, self.now_ns)

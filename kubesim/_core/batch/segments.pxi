@@ -58,7 +58,7 @@ cdef list pack_segments(NodeResources resources, const UnitRequest *request, con
     for row in request.partition.rows[: request.partition.row_count]:
         domain = &domains.items[request.topology.domain_N[row]]
         if domain.pod_count and request.allowed_N[row]:
-            ranked.append((domain.rank, emptiness(resources, row) if prefers_full else 0, row))
+            ranked.append((domain.position, emptiness(resources, row) if prefers_full else 0, row))
     ranked.sort()
     cdef list rows = []
     for _, _, row in ranked:

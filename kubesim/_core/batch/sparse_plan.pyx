@@ -131,7 +131,7 @@ cdef class SparsePlan:
                 plan_waiting(self, first_queued(self, waiting), stranded_keys)
         plan_until(self, &end)
         if self.lasting.count:
-            note_blocked(self, first_queued(self, self.lasting.rank_Q[0]))
+            note_blocked(self, first_queued(self, self.lasting.place_Q[0]))
         self.lasting.end_plan()
         forget_claims(self)
         starts.reverse()
@@ -154,16 +154,16 @@ cdef int note_setback(SparsePlan self, Py_ssize_t job) except -1:
 cdef int return_misfits(SparsePlan self) except -1:
     """Put the lasting misfits back into the order, and forget where jobs have not fitted."""
     cdef Ranked misfit
-    for misfit in self.lasting.rank_Q[: self.lasting.count]:
+    for misfit in self.lasting.place_Q[: self.lasting.count]:
         self.order.update(misfit.job, is_member=True)
     self.lasting.clear()
     self.stranded_keys.clear()
     return 0
 
 
-cdef inline RankedPod first_queued(SparsePlan self, Ranked rank) noexcept:
+cdef inline RankedPod first_queued(SparsePlan self, Ranked place) noexcept:
     """Return the first queued unit of a job that has some."""
-    return ranked_unit(rank, self.jobs.next_queued(rank.job, 0) if self.has_siblings else self.jobs.first_pod_J[rank.job])
+    return ranked_unit(place, self.jobs.next_queued(place.job, 0) if self.has_siblings else self.jobs.first_pod_J[place.job])
 
 
 cdef inline int plan_until(SparsePlan self, const RankedPod *end) except -1:
@@ -171,7 +171,7 @@ cdef inline int plan_until(SparsePlan self, const RankedPod *end) except -1:
     cdef bint has_displaced
     while True:
         has_displaced = self.displaced.count and is_ahead(first_displaced(self), end)
-        if self.lasting.count and self.lasting.advance(&first_displaced(self).rank if has_displaced else &end.rank):
+        if self.lasting.count and self.lasting.advance(&first_displaced(self).place if has_displaced else &end.place):
             plan_misfit(self)
         elif has_displaced:
             plan_displaced(self)
@@ -231,8 +231,8 @@ cdef int plan_displaced(SparsePlan self) except -1:
     self.resources.shortcuts.indexed_victims += 1
     self.victims.append(displaced.unit)
     cdef bint is_stranded = plan_start(self, displaced, has_failed=False) == NO_ROOM
-    if is_stranded and self.keeps_misfits and unit_count(self.jobs, displaced.rank.job) == 1:
-        self.stranded_keys[displaced.rank.job] = displaced.rank.key
+    if is_stranded and self.keeps_misfits and unit_count(self.jobs, displaced.place.job) == 1:
+        self.stranded_keys[displaced.place.job] = displaced.place.key
     return 0
 
 
@@ -253,41 +253,41 @@ cdef inline bint has_lost_room(SparsePlan self, Py_ssize_t pod, const RankedPod 
 
 cdef inline int plan_waiting(SparsePlan self, RankedPod first, dict stranded_keys) except -1:
     """Plan a job of the order, from its first queued unit on. If that has no room, move the job to the lasting misfits."""
-    cdef Py_ssize_t job = first.rank.job
+    cdef Py_ssize_t job = first.place.job
     plan_until(self, &first)
     # A suspension can change a job's key, and only an earlier place in the order could give it more room.
     stranded_key = stranded_keys.get(job) if stranded_keys else None
-    cdef bint has_failed = stranded_key is not None and first.rank.key >= <double> stranded_key
+    cdef bint has_failed = stranded_key is not None and first.place.key >= <double> stranded_key
     if plan_start(self, first, has_failed) != NO_ROOM:
         return plan_siblings(self, first)
     if self.keeps_misfits and not self.jobs.active_J[job]:  # otherwise its key changes
         self.resources.shortcuts.lasting_misfits += 1
-        self.lasting.insert(first.rank)
+        self.lasting.insert(first.place)
         self.order.update(job, is_member=False)
     return 0
 
 
 cdef int plan_misfit(SparsePlan self) except -1:
     """Plan the lasting misfit at the cursor. Unless it still has no room, it returns to the order."""
-    cdef RankedPod first = first_queued(self, self.lasting.rank_Q[self.lasting.cursor])
+    cdef RankedPod first = first_queued(self, self.lasting.place_Q[self.lasting.cursor])
     if plan_start(self, first, has_failed=True) == NO_ROOM:
         self.lasting.cursor += 1
         return 0
     self.resources.shortcuts.revived_misfits += 1
     self.lasting.remove_at(self.lasting.cursor)
-    self.order.update(first.rank.job, is_member=True)
+    self.order.update(first.place.job, is_member=True)
     return plan_siblings(self, first)
 
 
 cdef int plan_siblings(SparsePlan self, RankedPod first) except -1:
     """Plan the queued units of a job that come after its first, until one does not fit."""
-    cdef Py_ssize_t unit = first.unit, job = first.rank.job
+    cdef Py_ssize_t unit = first.unit, job = first.place.job
     cdef RankedPod sibling
     if not self.has_siblings or unit_count(self.jobs, job) == 1:
         return 0
     while not is_ruled_out(self, job) and (unit := self.jobs.next_queued(job, unit + 1)) >= 0:
         self.resources.shortcuts.planned_siblings += 1
-        sibling = ranked_unit(first.rank, unit)
+        sibling = ranked_unit(first.place, unit)
         plan_until(self, &sibling)
         plan_start(self, sibling, has_failed=False)
     return 0
@@ -303,10 +303,10 @@ cdef inline int plan_start(SparsePlan self, RankedPod claimant, bint has_failed)
 
     ``has_failed`` says that it had no room in the last plan.
     """
-    if is_ruled_out(self, claimant.rank.job):
+    if is_ruled_out(self, claimant.place.job):
         return LEFT_OUT
-    if self.first_blocked.unit >= 0 and is_misfit(self, claimant.rank.job):
-        self.failed_job = claimant.rank.job
+    if self.first_blocked.unit >= 0 and is_misfit(self, claimant.place.job):
+        self.failed_job = claimant.place.job
         return NO_ROOM
     cdef int outcome = try_start(self, claimant, has_failed)
     if outcome != STARTS:
@@ -322,7 +322,7 @@ cdef int try_start(SparsePlan self, RankedPod claimant, bint has_failed) except 
     As in ``Plan``, the second round then takes the first nodes that have room without C and D, whichever of those is the cheapest.
     If the gang's Pods differ in size, the first round counts with the smallest, and so more units may have to give way.
     """
-    cdef Py_ssize_t unit = claimant.unit, job = claimant.rank.job
+    cdef Py_ssize_t unit = claimant.unit, job = claimant.place.job
     if self.jobs.state_P[unit] == SUBMITTED or (self.refused and unit in self.refused):
         return LEFT_OUT
     cdef UnitRequest request = self.resources.minimum_request(unit)
@@ -333,7 +333,7 @@ cdef int try_start(SparsePlan self, RankedPod claimant, bint has_failed) except 
     cdef bint needs_gain = has_failed and request.count == 1
     # The search takes the cheapest room first. So it finds the same with the slack, unless the unit has none without it.
     cdef RankedPod with_slack = claimant
-    with_slack.rank.key -= self.lasting.slack
+    with_slack.place.key -= self.lasting.slack
     cdef list rows = claim_nodes(self, &request, with_slack, NULL, needs_gain)
     cdef Vacancy dearest = self.index.best  # that of the last Pod
     if len(rows) < request.count or not is_ahead(&claimant, &dearest.displaced):

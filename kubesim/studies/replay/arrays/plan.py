@@ -41,7 +41,7 @@ class TemplateInfo(NamedTuple):
 
     mask: int  # the index of its mask
     priority: int
-    priority_rank: int  # the position of that priority among those of the trace, from 0. A run that takes jobs leaves gaps
+    priority_level: int  # the position of that priority among those of the trace, from 0. A run that takes jobs leaves gaps
     may_preempt: bool
     gpu_share: int  # the thousandths of one GPU that it requests
 
@@ -141,7 +141,7 @@ def _set_search_order(plan: Plan, search_order: Ints) -> None:
 
 def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, trace: Trace) -> None:
     priorities = sorted({template.spec.get("priority", 0) for template in trace.templates})
-    ranks = {priority: rank for rank, priority in enumerate(priorities)}
+    levels = {priority: level for level, priority in enumerate(priorities)}
     masks, mask_T = _find_masks(plan, engine, profile, trace.templates)
     masks += [masks[0]] * trace.spare_mask_count  # see ``replace_mask``
     numbers: dict[TemplateInfo, int] = {}  # templates that differ only in what the scheduler ignores share one info
@@ -150,7 +150,7 @@ def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, 
         priority = template.spec.get("priority", 0)
         may_preempt = profile.may_preempt(priority, template.spec.get("preemptionPolicy"))
         gpu_share = share_of(template.labels) if profile.shares_gpus else 0
-        info = TemplateInfo(mask, priority, ranks[priority], may_preempt, gpu_share)
+        info = TemplateInfo(mask, priority, levels[priority], may_preempt, gpu_share)
         info_T.append(numbers.setdefault(info, len(numbers)))
     plan.priority_count = len(priorities)
     plan.infos = np.array(list(numbers), np.int64)

@@ -6,7 +6,7 @@ again. Each kind of room grows by a factor, so all these plays together take lin
 
 - ``run.py`` has one run, and ``loops.py`` starts its loops.
 - ``cells.py`` reads the values of a job, and ``names.py`` keeps the names distinct.
-- ``templates.py`` and ``ranks.py`` fit new priorities, shares of a GPU and selectors into a loop that is running.
+- ``templates.py`` and ``levels.py`` fit new priorities, shares of a GPU and selectors into a loop that is running.
 - ``topologies.py`` refuses the jobs with a ``topology`` that the loop cannot play.
 - ``jobs.py`` converts between a ``Trace`` and the table of submitted jobs.
 """

@@ -18,7 +18,7 @@ from kubesim.studies.replay.arrays.plan import Mask, TemplateInfo, mask_of_templ
 from kubesim.studies.replay.arrays.player import ArrayPlayer
 from kubesim.studies.replay.arrays.supported import Unsupported
 from kubesim.studies.replay.batch.capacity import NodeCapacity
-from kubesim.studies.replay.submissions.ranks import PriorityRanks
+from kubesim.studies.replay.submissions.levels import PriorityLevels
 from kubesim.workload.traces.trace import Template
 
 MASKLESS_FIELDS = ("priority", "priorityClassName", "restartPolicy", "terminationGracePeriodSeconds")
@@ -84,10 +84,10 @@ class SpareTemplates:
         self._has_preemption = any(info.may_preempt for info in infos)
         self._has_shares = any(SHARE_LABEL in template.labels for template in self._templates)
 
-        # Ranks without gaps are faster, since the lowest Pods then never look for victims. But they leave no room for other priorities.
-        self._fixed_ranks = {info.priority: info.priority_rank for info in infos}
-        self._ranks = PriorityRanks(self._fixed_ranks) if len(self._fixed_ranks) > open_trace.EXACT_VARIANTS_MAX else None
-        infos = [info._replace(priority_rank=self._rank_of(info.priority) or 0) for info in infos]
+        # Levels without gaps are faster, since the lowest Pods then never look for victims. But they leave no room for other priorities.
+        self._fixed_levels = {info.priority: info.priority_level for info in infos}
+        self._levels = PriorityLevels(self._fixed_levels) if len(self._fixed_levels) > open_trace.EXACT_VARIANTS_MAX else None
+        infos = [info._replace(priority_level=self._level_of(info.priority) or 0) for info in infos]
 
         spare_count = (TEMPLATE_GROWTH - 1) * len(self._templates)
         plan.infos = self._infos = np.pad(np.array(infos, np.int64), [(0, spare_count), (0, 0)])
@@ -99,7 +99,7 @@ class SpareTemplates:
             return False
         priority, policy = _priority_and_policy(match.template)
         has_mask = match.peer is not None or (match.mask is not None and bool(self._spare_masks))
-        has_room = has_mask and len(self._templates) < len(self._info_T) and self._rank_of(priority) is not None
+        has_room = has_mask and len(self._templates) < len(self._info_T) and self._level_of(priority) is not None
         is_first_preemptor = not self._has_preemption and self._profile.may_preempt(priority, policy)
         is_first_share = not self._has_shares and SHARE_LABEL in match.template.labels
         return has_room and not is_first_preemptor and not is_first_share
@@ -110,15 +110,15 @@ class SpareTemplates:
         info = TemplateInfo(
             mask=self._add_mask(match),
             priority=priority,
-            priority_rank=self._fixed_ranks[priority] if self._ranks is None else self._ranks.add(priority),
+            priority_level=self._fixed_levels[priority] if self._levels is None else self._levels.add(priority),
             may_preempt=self._profile.may_preempt(priority, policy),
             gpu_share=share_of(match.template.labels) if self._plan.shares_gpus else 0,
         )
         self._infos[self._info_T[len(self._templates)]] = info
         self._templates.append(match.template)
 
-    def _rank_of(self, priority: int) -> int | None:
-        return self._fixed_ranks.get(priority) if self._ranks is None else self._ranks.rank_of(priority)
+    def _level_of(self, priority: int) -> int | None:
+        return self._fixed_levels.get(priority) if self._levels is None else self._levels.level_of(priority)
 
     def _add_mask(self, match: Match) -> int:
         """Return the plan's number for the mask of a new stand-in, and tell the queue of it."""
