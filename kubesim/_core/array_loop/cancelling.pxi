@@ -1,7 +1,7 @@
 # Cancel the jobs whose ``cancel_after`` has passed. The reference is ``TraceFeed.cancel`` in _core/replay/feed.pyx.
 #
-# A *unit* is a gang or a single Pod. A cancelled unit ends like any other, so the scheduler hears of that through the watch. If it had no
-# node yet, the scheduler then takes it out of its queue. Arrays in ``_J`` have an entry per job, and in ``_P`` per Pod.
+# A cancelled unit ends like any other, so the scheduler hears of that through the watch. If it had no node yet, the scheduler then takes it
+# out of its queue. Arrays in ``_J`` have an entry per job, and in ``_P`` per Pod.
 
 
 @cython.final

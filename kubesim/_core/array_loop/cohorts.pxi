@@ -1,8 +1,8 @@
 # The *screen*: find the first unschedulable unit that is worth retrying, so that the scheduler skips attempts that would surely fail.
 #
-# A *unit* is a gang or a single Pod, and a *cohort* is a list of units that have fitted nowhere. Such a unit can fit only on a row (node)
-# that has changed since. If units wait for 8, 6, 2 and 4 cores, and 3 become free on one row, ``split`` returns the third unit, and leaves
-# the cohorts (8, 6) and (4) before and after it.
+# A *cohort* is a list of units that have fitted nowhere. Such a unit can fit only on a row (node) that has changed since. If units wait for
+# 8, 6, 2 and 4 cores, and 3 become free on one row, ``split`` returns the third unit, and leaves the cohorts (8, 6) and (4) before and
+# after it.
 #
 # A cohort is stored as a balanced tree (a treap), in which a ``Unit`` also stands for its subtree. Two summaries let a search skip one:
 #

@@ -1,7 +1,6 @@
 # The array loop's scheduler: it watches the writes to Pods, pops units from its queue, and binds or rejects each.
 #
-# A *unit* is a gang or a single Pod, and a *priority level* is the position of a priority, with 0 for the lowest. A Pod's *shape* is its requests,
-# priority and allowed rows. An attempt to schedule a Pod has one of three outcomes:
+# A Pod's *shape* is its requests, priority and allowed rows. An attempt to schedule a Pod has one of three outcomes:
 #
 # 1. It fits on some row, and is bound to the best.
 # 2. It would fit without some Pods of a lower priority. They are evicted, and it waits, nominated to their row.

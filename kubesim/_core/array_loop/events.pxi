@@ -1,7 +1,7 @@
 # Run the events, and hand each to the part of the loop that it concerns. Only this file and its two shortcuts see the whole ``ArrayLoop``.
 #
-# An *instant* is one value of the virtual clock, and a *unit* is a gang or a single Pod. Within an instant, an event runs only when none
-# of an earlier kind is due. The order is that of all other replays (_core/replay/steps.pxd):
+# An *instant* is one value of the virtual clock. Within an instant, an event runs only when none of an earlier kind is due. The order is
+# that of all other replays (_core/replay/steps.pxd):
 #
 # 1. Pods exit, and then jobs are cancelled.
 # 2. The events in ``instant.events``, in the order in which they were scheduled: jobs arrive, the watch sends or delivers writes, the

@@ -4,8 +4,8 @@
 # ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``new_attempt``. A run with faults always
 # tracks the Pods' progress, and so holds the GIL.
 #
-# A *unit* is a gang or a single Pod. A fault may hit only some Pods of a gang, so each has its own record, a *member*, and its kubelet
-# starts and ends it alone. The gang works, and has a timer for its exit, only while all members run.
+# A fault may hit only some Pods of a gang, so each has its own record, a *member*, and its kubelet starts and ends it alone. The gang
+# works, and has a timer for its exit, only while all members run.
 #
 # A node has a *row*, its index in the scheduler's arrays, and a *number*, its index in the log. An *attempt* is a Pod from its creation to
 # its end. A *mask* is a set of rows that some Pods may use, and an *exclusion* numbers the reasons why the other rows are not in it.

@@ -1,7 +1,7 @@
 # Create the units of arriving jobs, count their ends, and submit interrupted ones again. The reference is _core/replay/feed.pyx.
 #
-# A *unit* is what starts as a whole. A job of three Pods is one unit if it is a gang, and otherwise three. Jobs and Pods are indexes into
-# the trace, and an array that ends in ``_J`` has an entry for each job. With a batch queue, ``player.gate`` takes each arriving job.
+# A job of three Pods is one unit if it is a gang, and otherwise three. Jobs and Pods are indexes into the trace, and an array that ends in
+# ``_J`` has an entry for each job. With a batch queue, ``player.gate`` takes each arriving job.
 #
 # A *batch queue* holds jobs back, and decides when each starts. A unit is *interrupted* if it was preempted or suspended. ``store.waits``
 # sums how long Pods wait for a node, and exists only if user code chooses the nodes; its ``change(n, time)`` starts n waits.

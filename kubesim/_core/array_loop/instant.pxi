@@ -1,5 +1,5 @@
 # The present time, and the events that the parts of the loop have scheduled for it. events.pxi runs them.
-# An *instant* is one value of the virtual clock, and a *unit* is a gang or a single Pod. The *feed* submits the jobs of the trace.
+# An *instant* is one value of the virtual clock. The *feed* submits the jobs of the trace.
 
 cdef enum:  # the actions of an ``Event``
     CANCEL   # the jobs end whose ``cancel_after`` has passed

@@ -1,8 +1,8 @@
 # Run the units that are bound, and report their starts and exits. The references are _core/replay/kubelets.pyx and progress.pyx.
 #
-# A *unit* is a gang or a single Pod, and *works* while its containers run. ``start`` sets a timer, an ``Exit``, and gives it and the unit
-# the same serial number, the *ticket*. If the unit is preempted, its ticket is cleared, which cancels the timer without a search.
-# Statuses are written at the end of an *instant*, one value of the clock. Arrays in ``_J`` have an entry per job, and in ``_P`` per Pod.
+# A unit *works* while its containers run. ``start`` sets a timer, an ``Exit``, and gives it and the unit the same serial number, the
+# *ticket*. If the unit is preempted, its ticket is cleared, which cancels the timer without a search. Statuses are written at the end of an
+# *instant*, one value of the clock. Arrays in ``_J`` have an entry per job, and in ``_P`` per Pod.
 #
 # An *exit* is the unit's own; an *end* is what the store records, and may also be a preemption or a suspension. An *attempt* is one life of
 # a unit. ``store.log`` is the table of all attempts, in which ``unit.number`` is an index, and a time that is not set is NEVER.

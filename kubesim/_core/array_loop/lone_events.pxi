@@ -6,7 +6,6 @@
 #     65.002 s  It exits.                    At 65.003 s, the scheduler frees its room.
 #
 # Each step leaves the state that events.pxi would, so either file can go on from there. The general loop has no such shortcut.
-# A *unit* is a gang or a single Pod.
 
 
 cdef bint run_lone_events(ArrayLoop loop, Instant instant) except -1 nogil:

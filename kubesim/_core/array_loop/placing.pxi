@@ -1,7 +1,6 @@
 # Place the Pods of a unit one after the other, so that each sees the earlier ones on their nodes. The placement is then bound or undone.
 #
-# A *unit* is a gang or a single Pod. A *shape* is a Pod's requests, priority and allowed rows. To *count* a Pod on a row is to take its
-# requests from the room there.
+# A *shape* is a Pod's requests, priority and allowed rows. To *count* a Pod on a row is to take its requests from the room there.
 #
 # The scheduler places gangs this way. A *batch queue*, which holds jobs back and decides when each starts, asks for a *trial*, which
 # uses up no random numbers. A trial may have *limits*: an int64 array that says how many Pods of the unit each row may take.

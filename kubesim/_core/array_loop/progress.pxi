@@ -1,5 +1,5 @@
 # Keep ``Progress``, the record of how much work each Pod has done (_core/replay/progress.pyx), up to date. Take from it when and how each
-# *unit*, a gang or a single Pod, exits.
+# unit exits.
 #
 # Most runs need no such record: a unit then runs for its job's duration, and loses all its work if it is preempted. The record is needed
 # for checkpoints and restart costs, and by a batch queue that suspends jobs or ranks them by how long they have run.

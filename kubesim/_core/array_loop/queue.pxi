@@ -1,7 +1,7 @@
 # The array loop's scheduling queue. The references are _core/scheduler/queue.pyx and waiting.pyx.
 #
-# A *unit* is a gang or a single Pod. A new one is ``active``. If it fails, it is ``waiting`` until room becomes free, or until a periodic
-# *flush* finds that it has waited too long. It then goes through ``backoff`` to ``active`` again.
+# A new unit is ``active``. If it fails, it is ``waiting`` until room becomes free, or until a periodic *flush* finds that it has waited too
+# long. It then goes through ``backoff`` to ``active`` again.
 #
 # Retrying every waiting unit whenever a Pod ends would take quadratic time. So units that have failed together form a *cohort*, a tree that
 # moves through the queue as one *entry*, whose ``unit`` is the root. The *screen* takes out only the units that may fit. If that is C in

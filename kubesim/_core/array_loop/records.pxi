@@ -1,8 +1,8 @@
 # What the array loop knows of a Pod, and what all runs with the same nodes, profile and templates share.
 #
-# A *unit* is what starts as a whole: a gang, or a single Pod. A *block* is 64 rows. The *columns* are the trace's resources, and then the
-# number of Pods. A *cohort* is a list of unschedulable units that wait together, and the *screen* picks those of them that are worth
-# retrying. Array suffixes give the dimensions: C columns, N rows, B blocks, M masks, T Pod templates.
+# A *block* is 64 rows. The *columns* are the trace's resources, and then the number of Pods. A *cohort* is a list of unschedulable units
+# that wait together, and the *screen* picks those of them that are worth retrying. Array suffixes give the dimensions: C columns, N rows, B
+# blocks, M masks, T Pod templates.
 #
 # A *mask* is a set of rows that some template's selectors and tolerations allow. An *attempt* is one life of a unit, from its creation to
 # its end, and the *log* is the table of all attempts. A row's *residents* are the Pods bound to it. *Kernels* are vectorized C loops.

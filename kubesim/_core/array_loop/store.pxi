@@ -1,6 +1,6 @@
 # The Pods that exist. Each write to them is recorded in the log, and passed to the watch. The reference is _core/replay/store.pyx.
 #
-# A *unit* is a gang or a single Pod, and an *attempt* is one life of it. The writes to an attempt are CREATED, any number of
+# An *attempt* is one life of a unit. The writes to an attempt are CREATED, any number of
 # STATUS_UPDATED, BOUND, STARTED if it gets to run, and ENDED. A ``record_`` method makes a write without the watch, for a shortcut that
 # delivers it by itself.
 #

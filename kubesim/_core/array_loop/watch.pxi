@@ -4,7 +4,7 @@
 # such as the start of a Pod, still matters: a Pod that is created half a millisecond later is delivered with it, and waits half as long.
 #
 # A write is first *published*, then *sent* within the same instant (value of the clock), and *delivered* with its batch. With a latency of
-# 1 ms, writes at 0 and 0.5 ms both arrive at 1 ms, and one at 1.2 ms arrives at 2.2 ms. A *unit* is a gang or a single Pod.
+# 1 ms, writes at 0 and 0.5 ms both arrive at 1 ms, and one at 1.2 ms arrives at 2.2 ms.
 
 cdef enum:  # the changes of a ``Write``
     CREATED, STATUS_UPDATED, BOUND, STARTED, READINESS_CHANGED, ENDED

@@ -8,9 +8,9 @@ The batch queue's ``Dispatcher`` asks this strategy what to start and suspend. I
 
 A job's *nominal size* is its number of Pods in the trace. To grow beyond that, it borrows *spare* Pods of the ``ElasticTrace``.
 
-All Pods of a job start and stop together, so each job is one *unit*, which is identified by the index of its first Pod. A node's *row* is
-its index. The suffix of an array's name gives its dimensions: J jobs, Q the jobs of a decision, P Pods, N nodes, R resources,
-C resource columns, M distinct sets of allowed nodes. ENDLESS is the time "never".
+All Pods of a job start and stop together, so each job is one unit. A node's *row* is its index. The suffix of an array's name gives its
+dimensions: J jobs, Q the jobs of a decision, P Pods, N nodes, R resources, C resource columns, M distinct sets of allowed nodes. ENDLESS is
+the time "never".
 
 The reference implementation is tests/studies/plain_allocator.py.
 """

@@ -1,5 +1,5 @@
 # Declarations for backfill.pyx, which promises a future start to the first unit that cannot start now.
-# A *unit* is a gang, or one Pod of any other job. ENDLESS is the time "never".
+# ENDLESS is the time "never".
 cimport cython
 from libc.stdint cimport int64_t
 

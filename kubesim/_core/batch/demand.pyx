@@ -1,7 +1,5 @@
 """List the jobs of a batch queue that wait only for nodes, so that a node autoscaler can be shown what to add nodes for.
 
-A *unit* is what starts at once: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace.
-
 ``units`` goes through the queue in order, and subtracts each unit's requests from the *room*: what is free now, plus the *headroom* that
 the autoscaler's pools may still add. It leaves out a unit that its owner's quota holds back or that can never start, since new nodes
 would not help. It also stops listing units once the room is used up, which keeps the autoscaler's work independent of the queue's length.

@@ -1,7 +1,7 @@
 """``FinalRoom``: the room and the quota that are left once every Pod that will end has ended.
 
-This is the batch queue's one test of whether a *unit* (a gang, or one Pod of any other job) can ever start. For example, a service holds 6
-of 8 CPUs for ever. A job of 4 is then *kept out*: it gets no reservation, and holds back no other job.
+This is the batch queue's one test of whether a unit can ever start. For example, a service holds 6 of 8 CPUs for ever. A job of 4 is then
+*kept out*: it gets no reservation, and holds back no other job.
 
 A Pod is *endless* if it will never end. With backfilling, so is one whose end cannot be foreseen. The endless Pods that a unit may preempt
 or suspend are its *victims*, and do not keep it out.

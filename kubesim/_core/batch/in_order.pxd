@@ -1,6 +1,6 @@
 # Declarations for in_order.pyx, the strategy of a batch queue that goes through the waiting jobs in order and starts those that fit.
 # A *decision* is one such pass. In a stepped replay, the user may instead choose the one job that it starts.
-# A *unit* is a gang, or one Pod of any other job, and is *blocked* if it does not fit. Array suffixes: J jobs, N nodes, S shapes.
+# A unit is *blocked* if it does not fit. Array suffixes: J jobs, N nodes, S shapes.
 from libc.stdint cimport int64_t
 
 from kubesim._core.batch.backfill cimport EasyReservation

@@ -1,7 +1,6 @@
 """``Jobs``: the state of each unit in a batch queue, such as WAITING or RUNNING, and the counts that follow from those states.
 
-A *unit* is what starts at once: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace. jobs.pxd
-lists its states and explains the fields. How much work it has done is in the replay's ``Progress``.
+jobs.pxd lists the states of a unit, and explains the fields. How much work a unit has done is in the replay's ``Progress``.
 
 The suffix of an array's name gives its length: J jobs, P Pods, Q the jobs that a caller asks about. ENDLESS is an infinite time.
 """

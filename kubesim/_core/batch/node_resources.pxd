@@ -1,5 +1,5 @@
 # Declarations for node_resources.pyx, the batch queue's model of the free resources on each node.
-# A *unit* is a gang, or one Pod of any other job. A node's *row* is its index.
+# A node's *row* is its index.
 # Array suffixes: J jobs, P Pods, N nodes, R resources, C columns (the resources, then individual GPUs), M distinct sets of allowed nodes.
 cimport cython
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t

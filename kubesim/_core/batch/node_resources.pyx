@@ -3,7 +3,6 @@
 The model is a matrix, ``free_NC``, with a row for each node and a column for each resource. If Pods share GPUs, there is also a column for
 each individual GPU, in thousandths.
 
-A *unit* is what starts at once: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace.
 To test whether a unit fits, its Pods are treated as identical, and the numbers that fit on each node are added up. For example,
 nodes with 5 and 3 free CPUs take 2 + 1 Pods of 2 CPUs each, so a gang of three such Pods fits and a gang of four does not. If the Pods
 differ in size and counting is not conclusive, packing.pxi places them one by one. For a job with a topology, only whole segments in

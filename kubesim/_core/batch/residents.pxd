@@ -1,5 +1,5 @@
 # Declarations for residents.pyx, which has the running Pods of each node in the order of a queue that suspends jobs.
-# A *unit* is a gang, or one Pod of any other job. Array suffixes: N nodes, C columns of a node.
+# Array suffixes: N nodes, C columns of a node.
 cimport cython
 from libc.math cimport INFINITY
 from libc.stdint cimport INT32_MAX, INT32_MIN, int32_t, int64_t

@@ -1,7 +1,7 @@
 # Declarations for strategy.pyx. A ``Strategy`` decides which jobs of a batch queue start. In each *decision* (one pass over the queue),
 # the dispatcher asks it for one ``Action`` after another, and carries each out.
-# A *unit* is a gang, or one Pod of any other job. A *trial* is a dry run of the scheduler. The array suffixes are J jobs, N nodes, and S
-# *shapes*: jobs with equal requests and allowed nodes have the same shape.
+# A *trial* is a dry run of the scheduler. The array suffixes are J jobs, N nodes, and S *shapes*: jobs with equal requests and allowed
+# nodes have the same shape.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 

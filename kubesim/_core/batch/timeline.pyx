@@ -11,8 +11,8 @@ In one pass over its jobs, the queue calls:
 2. ``earliest`` and ``reserve``, to find and reserve the first possible start of a job that does not fit now;
 3. ``fits_around``, to test whether a later job can start now without delaying any reservation.
 
-A *unit* is what starts as a whole: a gang, or one Pod of any other job. A node's *row* is its index. ENDLESS is the time "never". The
-suffix of an array's name gives its dimensions: N nodes, P Pods, C columns (the resources, and then one for each GPU of a node).
+A node's *row* is its index. ENDLESS is the time "never". The suffix of an array's name gives its dimensions: N nodes, P Pods, C columns
+(the resources, and then one for each GPU of a node).
 """
 
 cimport cython

@@ -6,5 +6,6 @@ mode adds ``store``, ``watch`` and ``kubelets``, which stand in for those compon
 events.
 
 The *kernel* is the simulation's event loop. ``steps`` defines the events of these modules, and runs most of them without the kernel.
-A *row* is a node's index in the scheduler's node table.
+A *row* is a node's index in the scheduler's node table. A *unit* is what starts and restarts as a whole: a gang, or one Pod of any other
+job. It is identified by the index of its first Pod.
 """

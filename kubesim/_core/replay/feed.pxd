@@ -1,7 +1,7 @@
 # Declarations for feed.pyx, which creates the Pods of a workload trace when their jobs arrive, and again after an interruption.
 #
 # Jobs and Pods are indexes into the trace. The suffix of an array's name gives its length: J jobs, P Pods, E dependencies between jobs.
-# A *gang* is a job whose Pods run together or not at all. A *unit* is what restarts as a whole: a gang, or one Pod of any other job.
+# A *gang* is a job whose Pods run together or not at all.
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue

@@ -1,7 +1,7 @@
 """Submit the jobs of a workload trace: create their Pods when they may start, and again after they were interrupted.
 
-A job may start once it has arrived and the jobs that it depends on have ended. A *gang* is a job whose Pods run together or not at all. A
-*unit* is what restarts as a whole: a gang, or one Pod of any other job. An *attempt* is one submission of a Pod.
+A job may start once it has arrived and the jobs that it depends on have ended. A *gang* is a job whose Pods run together or not at all.
+An *attempt* is one submission of a Pod.
 
 The next attempt is created only after the scheduler has seen the previous one end, as with a real controller. Otherwise a preempted Pod
 would be scheduled before its preemptor, and with a constraint across nodes it could be preempted again and again.

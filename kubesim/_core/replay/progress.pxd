@@ -1,6 +1,6 @@
 # Declarations for progress.pyx, which records how much work each job of a replay has done, and decides when its Pods exit.
 #
-# A *unit* is a gang, or one Pod of any other job. It *works* while all its Pods run. A ``Position`` says how far a unit has come.
+# A unit *works* while all its Pods run. A ``Position`` says how far a unit has come.
 # The suffix of an array's name gives its dimensions: P Pods, J jobs, T totals.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t

@@ -3,8 +3,7 @@
 The record is told when a Pod starts, stops or crashes. It keeps a timer for the end of the work, and then makes the Pods exit through
 ``containers``. It uses these terms:
 
-- A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. It *works* only while all its Pods run
-  on nodes with power.
+- A unit *works* only while all its Pods run on nodes with power.
 - *Work* is measured in the nanoseconds that it takes at speed 1.
 - A *cost* is time in which a unit runs without doing work: it writes a checkpoint or restarts. The unit *owes* a cost until it has run for
   that long.

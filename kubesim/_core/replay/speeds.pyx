@@ -1,8 +1,7 @@
 """Apply a user's speed function, which says how fast a job runs on the nodes where it was placed and beside the jobs that share them.
 
-A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. Its *neighbours* are the other units on
-its nodes. ``Speeds`` tracks which Pods run where. After the other events of the same simulated time, it calls the function for each unit
-whose speed may have changed, and writes the result to the progress record.
+A unit's *neighbours* are the other units on its nodes. ``Speeds`` tracks which Pods run where. After the other events of the same simulated
+time, it calls the function for each unit whose speed may have changed, and writes the result to the progress record.
 
 The function is called when a unit starts. It is called again when a neighbour starts or stops, but only if it has read the neighbours,
 since its result cannot otherwise depend on them.

@@ -1,5 +1,5 @@
 # Declarations for waits.pyx, which sums the time that Pods have waited for a node in the replay of a trace of jobs.
-# A *gang* is a job whose Pods must start together. A *unit* is a gang, or one Pod of any other job.
+# A *gang* is a job whose Pods must start together.
 cimport cython
 from libc.stdint cimport int64_t
 
