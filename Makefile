@@ -17,7 +17,8 @@ ifeq ($(shell uname),Linux)
 SANITIZED = LD_PRELOAD="$$($(CC) -print-file-name=libasan.so) libstdc++.so.6" ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 PYTHONMALLOC=malloc
 endif
 BASE ?= HEAD
-CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*.pxi kubesim/_core/*/*.h)
+CORE_FOLDERS := kubesim/_core kubesim/_core/* kubesim/_core/*/*
+CORE := $(wildcard $(foreach suffix,pyx pxd pxi h,$(CORE_FOLDERS:=/*.$(suffix))))
 
 ENVIRONMENT := VENV=$(VENV) tools/venv.sh
 INSTALL := $(ENVIRONMENT) install
@@ -192,4 +193,4 @@ data: build             ## make kubesim/api/data again from upstream's Go module
 
 clean:                  ## remove everything that was built
 	@$(ENVIRONMENT) remove
-	rm -rf $(STAMPS) build *.egg-info dist site kubesim/_core/*.c kubesim/_core/*.so kubesim/_core/*/*.c kubesim/_core/*/*.so
+	rm -rf $(STAMPS) build *.egg-info dist site $(CORE_FOLDERS:=/*.c) $(CORE_FOLDERS:=/*.so)

@@ -20,7 +20,7 @@ CHECKED = ROOT / "build/checked"
 
 
 def test_every_extension_comes_from_the_checked_build():
-    sources = [source.relative_to(ROOT) for source in ROOT.glob("kubesim/_core/*/*.pyx")]
+    sources = [source.relative_to(ROOT) for source in ROOT.glob("kubesim/_core/**/*.pyx")]
     names = ["kubesim._core._cython", *(".".join(source.with_suffix("").parts) for source in sources)]
     assert len(names) > 100
     assert [name for name in names if not Path(import_module(name).__file__).is_relative_to(CHECKED)] == []

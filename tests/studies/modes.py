@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from kubesim._core.batch.node_resources import NodeResources
+from kubesim._core.batch.nodes.node_resources import NodeResources
 from kubesim.studies import workload
 from kubesim.studies.replay import start
 from kubesim.studies.replay.arrays.coverage import Coverage

@@ -8,8 +8,8 @@ import pytest
 
 import kubesim
 from kubesim.studies.replay.submissions import cells
-from kubesim.studies.replay.submissions.loops import LoopFactory
 from kubesim.studies.replay.submissions.levels import LEVEL_LIMIT, PriorityLevels
+from kubesim.studies.replay.submissions.loops import LoopFactory
 
 NODE = [{"cpu": 8, "memory": "32Gi"}]
 

@@ -4,7 +4,7 @@ from typing import Any, SupportsIndex, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.domains import Domains
+from kubesim._core.batch.nodes.domains import Domains
 from kubesim._core.batch.polled import PolledQueue
 from kubesim._core.replay.choices import NodeChoices
 from kubesim._core.replay.progress import Progress

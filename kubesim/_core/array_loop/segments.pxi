@@ -1,4 +1,4 @@
-# Place the Pods of a job with a ``topology``: each segment in one domain. _core/batch/domains.pyx explains the terms.
+# Place the Pods of a job with a ``topology``: each segment in one domain. _core/batch/nodes/domains.pyx explains the terms.
 #
 # The reference is scheduler/runtime/gang_topology.py. The array loop has such jobs only behind a batch queue, which releases none that
 # does not fit. Their Pods are equal, and the run has no nominations, samples of the nodes, or shares of GPUs (arrays/topologies.py).

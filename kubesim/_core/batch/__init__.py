@@ -15,6 +15,9 @@ Jobs and Pods are identified by their index in the trace, and a node by its *row
 
 The suffix of an array names its axes: J jobs, P Pods, N nodes, R resources, and Q the jobs of one decision. ENDLESS is the time "never".
 
+This folder has the dispatcher, the jobs, the quotas and the strategy that goes through them in order. ``nodes/``, ``orders/``,
+``reservations/`` and ``suspension/`` have the other parts.
+
 ``Jobs`` has the state of each unit, and ``NodeResources`` what is free on each node. All parts read these two, and only the ``Dispatcher``
 changes them. It asks a ``Strategy`` what to do next, and carries that out. Wherever the Pods of a gang differ in size, packing.pxi finds
 their nodes. For a job with a ``topology``, ``Domains`` counts the room by rack.

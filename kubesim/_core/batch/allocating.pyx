@@ -21,7 +21,7 @@ from libc.stdint cimport INT32_MAX, int64_t, uint8_t
 from libc.string cimport memcpy
 
 from kubesim._core.batch.jobs cimport ABSENT, WAITING
-from kubesim._core.batch.node_resources cimport UnitRequest, add_scaled
+from kubesim._core.batch.nodes.node_resources cimport UnitRequest, add_scaled
 from kubesim._core.batch.strategy cimport FINISH, REJECT, START, SUSPEND, TRIAL_ALWAYS, Action, FitTest, Strategy
 from kubesim._core.replay.position cimport ENDLESS
 from kubesim._core.replay.progress cimport Progress

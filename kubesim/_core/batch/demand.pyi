@@ -3,7 +3,7 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.order import Order
+from kubesim._core.batch.orders.order import Order
 from kubesim._core.batch.quota import Quota
 from kubesim._core.batch.strategy import FitTest
 

@@ -11,10 +11,10 @@ dimensions: J jobs, P Pods, K kinds, R resources.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.batch.final_room cimport FinalRoom, keeps_out
 from kubesim._core.batch.jobs cimport WAITING, Jobs, size_of
-from kubesim._core.batch.node_resources cimport NodeResources
-from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.nodes.final_room cimport FinalRoom, keeps_out
+from kubesim._core.batch.nodes.node_resources cimport NodeResources
+from kubesim._core.batch.orders.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.strategy cimport FitTest
 

@@ -2,7 +2,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.batch.intake import Derivation
-from kubesim._core.batch.node_resources import NodeResources
+from kubesim._core.batch.nodes.node_resources import NodeResources
 
 class JobDescriptions(Derivation):
     smallest_pod_JR: NDArray[np.int64]

@@ -8,12 +8,12 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcmp, memcpy
 
-from kubesim._core.batch.domains cimport topology_of
 from kubesim._core.batch.intake cimport Derivation, JobRange
 from kubesim._core.batch.jobs cimport Jobs
-from kubesim._core.batch.node_resources cimport NodeResources
+from kubesim._core.batch.nodes.domains cimport topology_of
+from kubesim._core.batch.nodes.node_resources cimport NodeResources
+from kubesim._core.batch.nodes.summaries cimport GPU_MILLI, POD_COUNT, REQUESTS, RUN_TIME_NS
 from kubesim._core.batch.strategy cimport TRIAL_IF_TIGHT, TRIAL_NEVER
-from kubesim._core.batch.summaries cimport GPU_MILLI, POD_COUNT, REQUESTS, RUN_TIME_NS
 from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np

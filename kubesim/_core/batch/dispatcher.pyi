@@ -2,10 +2,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.batch.jobs import Jobs
+from kubesim._core.batch.orders.ranking import HoldingSet
+from kubesim._core.batch.orders.shares import FairShares
 from kubesim._core.batch.polled import PolledQueue
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.ranking import HoldingSet
-from kubesim._core.batch.shares import FairShares
 from kubesim._core.batch.strategy import Strategy
 from kubesim._core.replay.feed import JobFeed
 

@@ -5,7 +5,7 @@ A job is submitted to the scheduler as soon as its owner's quota admits it. Jobs
 
 cimport cython
 
-from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.orders.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.kernel.event_queue cimport Wakeup
 

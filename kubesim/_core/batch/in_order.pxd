@@ -3,12 +3,12 @@
 # A unit is *blocked* if it does not fit. Array suffixes: J jobs, N nodes, S shapes.
 from libc.stdint cimport int64_t
 
-from kubesim._core.batch.backfill cimport EasyReservation
-from kubesim._core.batch.final_room cimport FinalRoom, keeps_out
-from kubesim._core.batch.forecast cimport Forecast
 from kubesim._core.batch.jobs cimport WAITING
-from kubesim._core.batch.owner_heads cimport OwnerHeads
+from kubesim._core.batch.nodes.final_room cimport FinalRoom, keeps_out
 from kubesim._core.batch.quota cimport Quota
+from kubesim._core.batch.reservations.backfill cimport EasyReservation
+from kubesim._core.batch.reservations.forecast cimport Forecast
+from kubesim._core.batch.reservations.owner_heads cimport OwnerHeads
 from kubesim._core.batch.scan cimport QueueScan
 from kubesim._core.batch.strategy cimport FINISH, REPEAT, Action, Misfits, Strategy
 

@@ -3,8 +3,8 @@ from collections.abc import Callable
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.backfill import EasyReservation
-from kubesim._core.batch.order import Order
+from kubesim._core.batch.orders.order import Order
+from kubesim._core.batch.reservations.backfill import EasyReservation
 from kubesim._core.batch.strategy import FitTest, Strategy
 
 class InOrderStrategy(Strategy):

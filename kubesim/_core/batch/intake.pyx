@@ -9,7 +9,7 @@ Array suffixes: J jobs, P Pods, T Pod templates, O owners, R the trace's resourc
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
-from kubesim._core.batch.node_resources cimport WHOLE_GPU
+from kubesim._core.batch.nodes.node_resources cimport WHOLE_GPU
 from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np

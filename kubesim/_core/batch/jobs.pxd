@@ -4,7 +4,7 @@ cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
 from kubesim._core.batch.bit_set cimport BitSet
-from kubesim._core.batch.holdings cimport Holdings
+from kubesim._core.batch.orders.holdings cimport Holdings
 from kubesim._core.replay.position cimport ENDLESS
 from kubesim._core.replay.progress cimport Progress
 

@@ -1,7 +1,7 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.holdings import Holdings
+from kubesim._core.batch.orders.holdings import Holdings
 from kubesim._core.replay.progress import Progress
 from kubesim.workload.traces.trace import Trace
 

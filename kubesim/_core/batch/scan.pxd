@@ -3,9 +3,9 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.batch.final_room cimport FinalRoom
-from kubesim._core.batch.job_filter cimport JobFilter
-from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.nodes.final_room cimport FinalRoom
+from kubesim._core.batch.orders.job_filter cimport JobFilter
+from kubesim._core.batch.orders.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 
 

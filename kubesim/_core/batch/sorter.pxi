@@ -4,7 +4,7 @@
 # resources), it is called again after each start. If that changes the order, the decision goes back to the front of the queue. The built-in
 # ranks by fair share act like such a function.
 
-from kubesim._core.batch.ranking cimport HoldingSet, Ranking
+from kubesim._core.batch.orders.ranking cimport HoldingSet, Ranking
 
 
 @cython.final

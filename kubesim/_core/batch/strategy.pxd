@@ -5,11 +5,11 @@
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
-from kubesim._core.batch.final_room cimport FinalRoom
 from kubesim._core.batch.jobs cimport Jobs
-from kubesim._core.batch.node_model cimport Detail, NodeModel
-from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.node_resources cimport NodeResources
+from kubesim._core.batch.nodes.final_room cimport FinalRoom
+from kubesim._core.batch.nodes.node_model cimport Detail, NodeModel
+from kubesim._core.batch.nodes.node_resources cimport NodeResources
+from kubesim._core.batch.orders.order cimport Order
 
 cdef enum Verb:
     START                # release the unit

@@ -1,10 +1,10 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.final_room import FinalRoom
-from kubesim._core.batch.node_model import NodeModel
-from kubesim._core.batch.node_resources import NodeResources
-from kubesim._core.batch.order import Order
+from kubesim._core.batch.nodes.final_room import FinalRoom
+from kubesim._core.batch.nodes.node_model import NodeModel
+from kubesim._core.batch.nodes.node_resources import NodeResources
+from kubesim._core.batch.orders.order import Order
 
 TRIAL_NEVER: int
 TRIAL_IF_TIGHT: int

@@ -10,8 +10,8 @@ decision begins again, and that job gets trials. Otherwise the check leaves no t
 
 cimport cython
 
-from kubesim._core.batch.node_model cimport NO_DETAIL
-from kubesim._core.batch.node_resources cimport UnitRequest, is_unequal
+from kubesim._core.batch.nodes.node_model cimport NO_DETAIL
+from kubesim._core.batch.nodes.node_resources cimport UnitRequest, is_unequal
 
 import numpy as np
 

@@ -3,7 +3,7 @@
 kubesim/scheduler/framework/formulas records it, and derives its *ceiling*: the highest score in a *box* around some nodes.
 
 - formula_scorer.pyx decides for each Pod whether to record, to use a formula, or to call the function.
-- premises.pyx checks that a formula still holds, and pacing.pyx says when to record again. ../batch/ranking.pyx uses them for ranks.
+- premises.pyx checks that a formula still holds, and pacing.pyx says when to record again. ../batch/orders/ranking.pyx uses them for ranks.
 - programs.pyx assembles formulas into *programs*, and program_loops.h runs those on up to 64 nodes at a time.
 - node_formulas.pyx gives the programs the Pod and the nodes.
 - box_tree.pyx keeps the nodes of the array loop in *leaves* of similar ones, each with its box.

@@ -4,7 +4,7 @@ A *domain* is the nodes with one value of a label. Its *room* is the number of t
 of a *segment* gets the domain with the least room that holds the segment, and the others follow it. For example, a segment of 3 Pods takes
 a rack with room for 4, and leaves one with room for 6 to a larger gang. The scores choose among the nodes of the domain.
 
-This is the reference for _core/batch/domains.pyx. Array suffixes: N all rows, K the feasible rows, D domains.
+This is the reference for _core/batch/nodes/domains.pyx. Array suffixes: N all rows, K the feasible rows, D domains.
 """
 
 from collections.abc import Hashable, Iterator, Mapping

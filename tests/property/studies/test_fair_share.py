@@ -17,7 +17,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
-from kubesim._core.batch.lane_order import LaneOrder
+from kubesim._core.batch.orders.lane_order import LaneOrder
 from kubesim.studies.replay.batch import ordering
 from tests.property.seeded import Counterexample, for_seeds
 from tests.property.studies import replay_cases

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 import kubesim
 from kubesim import BatchQueue
-from kubesim._core.batch.summaries import REQUESTS
+from kubesim._core.batch.nodes.summaries import REQUESTS
 from kubesim.studies.replay.batch import capacity
 from kubesim.studies.replay.batch.nodes import QueueNodes
 

@@ -11,7 +11,7 @@ shapes of jobs, which are their distinct requests.
 import numpy as np
 
 from kubesim._core.batch.demand import Demand
-from kubesim._core.batch.order import Order
+from kubesim._core.batch.orders.order import Order
 from kubesim._core.batch.quota import Quota
 from kubesim._core.batch.strategy import FitTest
 from kubesim.api.meta import without_field

@@ -1,12 +1,12 @@
 """Read from the scheduler's node table in which domain each node is, for a batch queue whose jobs have a ``topology``.
 
-_core/batch/domains.pyx explains the terms. Array suffixes: J jobs, N nodes, L the labels that topologies name, D domains.
+_core/batch/nodes/domains.pyx explains the terms. Array suffixes: J jobs, N nodes, L the labels that topologies name, D domains.
 """
 
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.domains import Domains
+from kubesim._core.batch.nodes.domains import Domains
 from kubesim.api.segments import Topology, topology_of
 from kubesim.scheduler import NodeTable, domain_numbers
 from kubesim.scheduler.state import Ints

@@ -15,10 +15,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.holdings import HeldResource
 from kubesim._core.batch.jobs import ELAPSED, REMAINING
-from kubesim._core.batch.rank_formulas import BY_JOB, BY_OWNER, BY_POSITION, Source
-from kubesim._core.batch.ranking import Ranking
+from kubesim._core.batch.orders.holdings import HeldResource
+from kubesim._core.batch.orders.rank_formulas import BY_JOB, BY_OWNER, BY_POSITION, Source
+from kubesim._core.batch.orders.ranking import Ranking
 from kubesim.api.resources import PODS
 from kubesim.errors import PluginError
 from kubesim.interruptions import raise_if_interruption

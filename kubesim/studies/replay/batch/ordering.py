@@ -9,15 +9,15 @@ from typing import NamedTuple
 
 import numpy as np
 
-from kubesim._core.batch.indexed_order import IndexedOrder
-from kubesim._core.batch.job_filter import JobFilter, QuotaGuard
 from kubesim._core.batch.jobs import DURATION, NOTHING, Jobs
-from kubesim._core.batch.lane_order import LaneOrder
-from kubesim._core.batch.lazy_order import LazyOrder
-from kubesim._core.batch.order import Order, RankedOrder
+from kubesim._core.batch.nodes.summaries import RUN_TIME_NS
+from kubesim._core.batch.orders.indexed_order import IndexedOrder
+from kubesim._core.batch.orders.job_filter import JobFilter, QuotaGuard
+from kubesim._core.batch.orders.lane_order import LaneOrder
+from kubesim._core.batch.orders.lazy_order import LazyOrder
+from kubesim._core.batch.orders.order import Order, RankedOrder
+from kubesim._core.batch.orders.shares import FairShares
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.shares import FairShares
-from kubesim._core.batch.summaries import RUN_TIME_NS
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import MEASURES, SortKeys, fifo_positions

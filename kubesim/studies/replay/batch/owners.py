@@ -12,11 +12,11 @@ from typing import NamedTuple, Protocol
 
 import numpy as np
 
-from kubesim._core.batch.holdings import HeldResource, Holdings
 from kubesim._core.batch.jobs import ENDED, RUN_TIME, Jobs
-from kubesim._core.batch.node_resources import NodeResources
-from kubesim._core.batch.shares import FairShares
-from kubesim._core.batch.usage import ChargeLog, DecayedUsage, OwnerUsage
+from kubesim._core.batch.nodes.node_resources import NodeResources
+from kubesim._core.batch.orders.holdings import HeldResource, Holdings
+from kubesim._core.batch.orders.shares import FairShares
+from kubesim._core.batch.orders.usage import ChargeLog, DecayedUsage, OwnerUsage
 from kubesim.api.resources import PODS
 from kubesim.kernel.durations import Duration, duration_ns
 from kubesim.kernel.time import SECOND

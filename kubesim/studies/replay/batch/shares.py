@@ -1,6 +1,6 @@
 """Set up the fair shares by which the built-in ranks "drf" and "fairshare" order the owners (users or teams) of a trace's jobs.
 
-_core/batch/shares.pyx defines a share. The suffix of an array's name gives its dimensions: O owners.
+_core/batch/orders/shares.pyx defines a share. The suffix of an array's name gives its dimensions: O owners.
 """
 
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from math import inf
 
 import numpy as np
 
-from kubesim._core.batch.shares import FairShares
+from kubesim._core.batch.orders.shares import FairShares
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
 from kubesim.api.resources import PODS
 from kubesim.errors import CodedText

@@ -17,8 +17,8 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from kubesim._core.batch.jobs import ELAPSED, ENDED, REMAINING, RUN_TIME, STARTED, Jobs
-from kubesim._core.batch.ranking import HoldingSet
-from kubesim._core.batch.usage import ChargeLog
+from kubesim._core.batch.orders.ranking import HoldingSet
+from kubesim._core.batch.orders.usage import ChargeLog
 from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Bools, Floats, Ints

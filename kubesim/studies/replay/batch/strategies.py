@@ -8,19 +8,19 @@ from typing import NamedTuple
 
 import numpy as np
 
-from kubesim._core.batch.backfill import EasyReservation
-from kubesim._core.batch.conservative import ConservativeStrategy
-from kubesim._core.batch.forecast import Forecast
 from kubesim._core.batch.in_order import InOrderStrategy
 from kubesim._core.batch.jobs import Jobs
-from kubesim._core.batch.order import Order, RankedOrder
-from kubesim._core.batch.owner_heads import OwnerHeads
+from kubesim._core.batch.orders.order import Order, RankedOrder
+from kubesim._core.batch.orders.shares import FairShares
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.reservations import KeptReservations
-from kubesim._core.batch.shares import FairShares
-from kubesim._core.batch.sparse_plan import SparsePlan
+from kubesim._core.batch.reservations.backfill import EasyReservation
+from kubesim._core.batch.reservations.conservative import ConservativeStrategy
+from kubesim._core.batch.reservations.forecast import Forecast
+from kubesim._core.batch.reservations.owner_heads import OwnerHeads
+from kubesim._core.batch.reservations.reservations import KeptReservations
 from kubesim._core.batch.strategy import FitTest, Strategy
-from kubesim._core.batch.suspending import SuspendingStrategy
+from kubesim._core.batch.suspension.sparse_plan import SparsePlan
+from kubesim._core.batch.suspension.suspending import SuspendingStrategy
 from kubesim.api.segments import SEGMENT_LABEL
 from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.batch.jobs import JobColumns, priority_of

@@ -1,4 +1,0 @@
-from kubesim._core.batch.forecast import Forecast
-
-class EasyReservation:
-    def __init__(self, forecast: Forecast) -> None: ...

@@ -1,6 +1,0 @@
-from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.strategy import FitTest
-from kubesim._core.batch.timeline import Timeline
-
-class Forecast:
-    def __init__(self, fit: FitTest, timeline: Timeline, quota: Quota | None, origin_ns: int, interval_ns: int) -> None: ...

@@ -1,0 +1,4 @@
+from kubesim._core.batch.reservations.forecast import Forecast
+
+class EasyReservation:
+    def __init__(self, forecast: Forecast) -> None: ...

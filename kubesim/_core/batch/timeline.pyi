@@ -1,9 +1,0 @@
-"""Type stubs for timeline.pyx, which predicts the free resources of each node over time, so that a batch queue can backfill."""
-
-from kubesim._core.batch.final_room import FinalRoom
-
-class Timeline:
-    def __init__(self, final: FinalRoom) -> None: ...
-    def resize(self) -> int: ...
-    def keep_ends(self, moves: list[tuple[int, int]]) -> None: ...
-    def ends(self) -> list[tuple[int, int]]: ...  # the sorted pairs (expected end in ns, Pod index) of the Pods on nodes
