@@ -79,7 +79,7 @@ def replay(
     title = f"kubesim replay {trace or f'--generate {generate}'}"
     sampling = sampling_note(config, peak_node_count(results))
     shared.save_output(output, table_format, results, report, lambda: replace(results.report(title), answer=_answer(results, sampling)))
-    print_warnings(results.warnings)
+    print_warnings(results._coded_warnings)
     if as_json:
         # The mode says whether a whole cluster was simulated or only its scheduler. The digest is a hash that equal runs share.
         summary = {"seed": seed, "mode": results.mode, "mode_reason": results.mode_reason, "kubernetes_version": results.kubernetes_version}

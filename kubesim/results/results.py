@@ -2,7 +2,7 @@
 
 import gzip
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -79,6 +79,16 @@ class Results:
         """Set fields of results that no user has yet, and return the results. Unlike ``dataclasses.replace``, it builds nothing."""
         vars(self).update(fields)
         return self
+
+    def _with_warnings(self, warnings: Sequence[str]) -> Self:
+        """Store warnings as plain strings, which any serializer takes, and keep their codes for ``_coded_warnings``."""
+        return self._update(warnings=list(map(str, warnings)), _given_warnings=warnings)
+
+    @property
+    def _coded_warnings(self) -> list[str]:
+        """``warnings``, each as the ``CodedText`` or ``QuietText`` that it was given as."""
+        given = {str(each): each for each in vars(self).get("_given_warnings", ())}
+        return [given.get(each, each) for each in self.warnings]
 
     if not TYPE_CHECKING:  # a type checker would accept any misspelt attribute
 
@@ -180,7 +190,9 @@ class Results:
         """Return the report; ``results.report().write("report.html")`` saves it."""
         verdict = sections.verdict(self.pods, self.metrics)
         figures = sections.headline(self.metrics, self.series, shows_availability=bool(self.lead()))
-        return Report(title, self.answer(), verdict, [*figures, ("Kubernetes", self.kubernetes_version)], self.sections(), self.warnings)
+        return Report(
+            title, self.answer(), verdict, [*figures, ("Kubernetes", self.kubernetes_version)], self.sections(), self._coded_warnings
+        )
 
     def __repr__(self) -> str:
         return f"<Results: {self.answer()}>"

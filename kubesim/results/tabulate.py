@@ -148,11 +148,13 @@ class _Tables:
         }
         texts = [*map(as_text, warnings), *self._warnings()]
         if self._trace is None:
-            return Results._on_demand(builders, reading=None, warnings=texts)
+            return Results._on_demand(builders, reading=None)._with_warnings(texts)
         nominal = self._trace.nominal
         builders["jobs"] = self._jobs_table
         builders["accounting"] = lambda: accounting(nominal, self._jobs.count)
-        return Results._on_demand(builders, reading=nominal.reading, warnings=texts if is_played_whole else texts + self._job_warnings())
+        if not is_played_whole:
+            texts += self._job_warnings()
+        return Results._on_demand(builders, reading=nominal.reading)._with_warnings(texts)
 
     def _warnings(self) -> Iterator[str]:
         prices = self._nodes.prices

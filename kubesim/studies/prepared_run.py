@@ -46,8 +46,10 @@ class PendingResults(NamedTuple):
         if self.pod_count >= COLLECTED_PODS_MIN:
             gc.collect()  # the parts of a run refer to one another
         results = self.tabulate()
-        later_warnings = [warning for warning in results.warnings if warning not in self.warnings]
-        return results._update(warnings=[*self.warnings, *later_warnings], **self.fields)
+        if self.warnings:
+            later_warnings = [warning for warning in results._coded_warnings if warning not in self.warnings]
+            results._with_warnings([*self.warnings, *later_warnings])
+        return results._update(**self.fields)
 
 
 class Run(NamedTuple):

@@ -3,6 +3,7 @@
 import pickle
 
 import pytest
+import yaml
 
 from kubesim import BatchQueue, InputWarning, SteppedReplay, compare, read_trace, replay
 from kubesim.scheduler import ScalarPlugin
@@ -127,6 +128,15 @@ def test_a_stepped_replay_issues_one_warning_for_each_cause_whatever_the_jobs():
 
 def test_a_warning_keeps_its_code_in_another_process():
     with pytest.warns(InputWarning):
-        (warning,) = replay([job(), job(cpu=9)], 1).warnings
+        (warning,) = replay([job(), job(cpu=9)], 1)._coded_warnings
     copied = pickle.loads(pickle.dumps(warning))
     assert (copied, copied.code) == (warning, "oversized-jobs")
+
+
+def test_stored_warnings_are_plain_strings_that_yaml_can_write():
+    jobs = [job(arrival=second, colour="red") for second in range(20)] + [job(cpu=9)]
+    with pytest.warns(InputWarning):
+        results = replay(jobs, 1)
+        comparison = compare({"a": {}, "b": {"queue": "fifo"}}, trace=jobs, nodes=1, slice="20jobs", seeds=2, workers="serial")
+    for warnings in (results.warnings, comparison.warnings):
+        assert len(warnings) > 1 and yaml.safe_load(yaml.safe_dump(warnings)) == warnings

@@ -17,7 +17,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
-from kubesim.errors import QuietText
 from kubesim.report import Report, Section
 from kubesim.results import Table
 from kubesim.results import sections as result_sections
@@ -95,7 +94,7 @@ class Comparison:
             self.warnings += likeness.warnings()
         self.warnings += self._rare_failure_advice()
         if self._is_sliced:
-            self.warnings.append(QuietText(EMPTY_START))
+            self.warnings.append(EMPTY_START)
         self.warnings += _run_warnings(runs)
         self._details = {run["variant"]: run["details"] for run in runs if run.get("details")}
 

@@ -144,7 +144,7 @@ def replay(
     else:
         results = _play(setup.start(workload, seed, config=config), setup, progress).build()
     if results.warnings:
-        issue_warnings(results.warnings)
+        issue_warnings(results._coded_warnings)
     return results
 
 

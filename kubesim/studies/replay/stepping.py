@@ -240,7 +240,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
     def results(self) -> Results:
         """Return the results of the run so far. Of all runs' warnings with the same cause, only the first is issued."""
         results: Results = self._read("results")
-        self._warnings.give(results.warnings)
+        self._warnings.give(results._coded_warnings)
         return results
 
 
