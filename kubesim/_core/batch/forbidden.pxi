@@ -55,6 +55,7 @@ cdef class ForbiddenUnits:
         Those that were given up since the last change are left out. Giving a unit up leads to another decision. If that could take the unit
         back, and the ranks depend on which jobs run, the decisions might never end.
         """
+        cdef Py_ssize_t unit
         cdef list units = []
         if len(self.units) > len(self.kept_out):
             for unit, change_count in self.units.items():
