@@ -17,7 +17,7 @@ class SimPyCluster:
     def __init__(self, env, run):
         self.env = env
         self.run = run
-        self.ends = {}  # by the number of each unfinished job, the event of its end
+        self.ends = {}  # maps the number of each unfinished job to the SimPy event of its end
         self.alarms = set()  # the times at which SimPy will call back
 
     def submit(self, **columns):
@@ -40,7 +40,7 @@ class SimPyCluster:
             self.env.process(self.alarm(time))
 
     def alarm(self, time):
-        # SimPy adds the delay to its clock, and that sum may round to just before the time. The next alarm must still move the clock.
+        # SimPy adds the delay to its clock, and the sum may round to just below ``time``. The next alarm must then still move the clock.
         smallest_step = math.ulp(self.env.now)
         yield self.env.timeout(max(time - self.env.now, smallest_step))
         self.alarms.remove(time)

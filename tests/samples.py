@@ -1,4 +1,4 @@
-"""A test with the mark ``sampled(share)`` is in both suites. The short one runs only that share of its examples, and the long one all."""
+"""The mark ``sampled(share)``: the short suite runs only that share of a test's examples, and the long suite runs them all."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,13 +12,13 @@ _share = ContextVar("share", default=1.0)
 
 
 def sample_size(count: int) -> int:
-    """Return how many of these examples the running test takes. A test that loops over its own examples calls this."""
+    """Return how many of ``count`` examples the running test should try. A test that loops over its own examples calls this."""
     return ceil(count * _share.get())
 
 
 @contextmanager
 def first_examples(share: float) -> Iterator[None]:
-    """End each search of hypothesis after this share of its examples. Explicit examples all run.
+    """Make Hypothesis stop generating examples after this share of ``max_examples``. Explicit examples all run.
 
     A lower ``max_examples`` would draw other examples, which the long suite would then never see.
     """
@@ -32,6 +32,6 @@ def first_examples(share: float) -> Iterator[None]:
 
 
 def share_of(test: object) -> float:
-    """Return the share that the short suite runs of a test function, or of a state machine's class of tests."""
+    """Return the share of examples that the short suite runs for a test function, or for a state machine's test class."""
     shares = [mark.args[0] for mark in getattr(test, "pytestmark", ()) if mark.name == "sampled"]
     return shares[0] if shares else 1.0

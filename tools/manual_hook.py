@@ -1,6 +1,6 @@
-"""A hook of mkdocs, which builds the READMEs that the manual links into the site, under ``code/``.
+"""A MkDocs hook. The manual links to READMEs outside ``docs/``, and this adds them to the site, under ``code/``.
 
-Those links are relative paths, so that they work in a checkout too. The site has no source files, so a link to one becomes plain text.
+The links are relative paths, so that they work in a checkout too. A README's link to a source file becomes plain text in the site.
 """
 
 import posixpath
@@ -17,7 +17,7 @@ LINK = re.compile(r"(?P<image>!?)\[(?P<text>[^\[\]]*)\]\((?P<path>[\w./-]+)(?P<a
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Add each page outside ``docs/`` that the manual links, with its pictures."""
+    """Add each page outside ``docs/`` that the manual links to, with its pictures."""
     pages = {target for page in files.documentation_pages() for _, target in _links_of(_in_checkout(page.src_uri))}
     pages = {page for page in pages if not page.startswith("docs/")}
     pictures = {target for page in pages for link, target in _links_of(page) if link["image"]}

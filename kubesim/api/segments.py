@@ -1,4 +1,7 @@
-"""How the Pods of a trace's job show its column ``topology``, which keeps each *segment* of the job in one *domain*, such as a rack.
+"""How the column ``topology`` of a trace is encoded in a job's Pods.
+
+A *segment* is some consecutive Pods of a job. A *domain* is the nodes with one value of a label, such as a rack. The topology "rack:16"
+keeps each segment of 16 Pods in one rack.
 
 The job's template has the label ``SEGMENT_LABEL``, and a node affinity that requires the label of the domains to exist. So a node without
 that label is ruled out like any node that a selector does not match. A replay also gives each Pod the annotation ``SEGMENT_ANNOTATION``.
@@ -29,7 +32,7 @@ class Topology(NamedTuple):
 class Segment(NamedTuple):
     """The segment of one Pod."""
 
-    attempt: int  # an interrupted gang is placed again, although Pods of its last attempt may still be terminating
+    attempt: int  # tells a gang's new Pods from those of its interrupted attempt, which may still be terminating
     number: int  # from 0
     segment_count: int  # of the job
     size: int
@@ -45,7 +48,7 @@ class Segment(NamedTuple):
 
 
 def required_expressions(spec: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the expressions of the first term of a Pod's required node affinity. A table's job has no other term."""
+    """Return the expressions of the first term of a Pod's required node affinity. A job from a table has no other term."""
     required = ((spec.get("affinity") or {}).get("nodeAffinity") or {}).get("requiredDuringSchedulingIgnoredDuringExecution")
     return list(required["nodeSelectorTerms"][0].get("matchExpressions") or ()) if required else []
 

@@ -1,6 +1,7 @@
 """``Watches``: turn the apiserver's writes into the events of ``Cluster.watch``. A write visits only the selectors that can match.
 
-A watch is known by the number of its callback. Its event follows from whether it selected the object before the write, and does so now.
+A watch is identified by the number of its callback. It gets ADDED if it selects an object only after a write, DELETED if only before, and
+MODIFIED if both.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -25,7 +26,7 @@ Call = tuple[int, tuple[EventType, Object]]  # the number of a watch, and its ev
 class _Group:
     """The watches of one resource that have seen the same writes.
 
-    With one apiserver, those are all of them. With several, a new watch may have read writes that are not yet reported to the older ones.
+    With one apiserver, a resource has one group. With several, a new watch may have read writes that the older ones have not yet received.
     """
 
     def __init__(self, resource: str, order: WriteOrder | None) -> None:
@@ -46,7 +47,7 @@ class _Group:
             yield from self.calls_of_change(obj, is_removal(request, obj, revision))
 
     def calls_of_change(self, obj: Object, is_removed: bool) -> Iterator[Call]:
-        """Note which watches select an object now, and yield their calls and those of the watches that it has left."""
+        """Record which watches select an object now. Yield their calls, and those of the watches that no longer select it."""
         key = key_of(obj)
         before = self.numbers_by_key.pop(key, set())
         now = set() if is_removed else {number for number, _ in self.index.selecting(namespace_of(obj), labels_of(obj))}
@@ -129,7 +130,7 @@ class Watches:
 
 
 def _alternatives(selector: Selector) -> list[Selector]:
-    """Return selectors that together match the same. The index needs an exact label, so ``app in (a,b)`` becomes two."""
+    """Return selectors that together match what ``selector`` does. The index needs an exact label, so ``app in (a,b)`` becomes two."""
     requirements = selector.requirements or ()
     for key, operator, values in requirements:
         if operator == IN and not selector.pairs:

@@ -1,4 +1,4 @@
-"""``LoopCalls``: the steps of a decision, which a scheduling loop takes one by one, as ``engine.loop_calls``.
+"""``LoopCalls``: the steps of a decision, which a scheduling loop calls one by one through ``engine.loop_calls``.
 
 They take parsed Pods, or a *run* of consecutive identical ones. Unlike ``SchedulingEngine.schedule``, they undo nothing after an exception.
 """
@@ -78,13 +78,13 @@ class LoopCalls:
         return self._placers[facts.scheduler_name].place(run, self._profiles.assumptions.assume_at)
 
     def is_sure_to_reserve(self, info: PodInfo, row: int) -> bool:
-        """Return True if a check of one row shows that ``reserve`` would succeed there. False leaves that open."""
+        """Return True if a check of one row shows that ``reserve`` would succeed there. False means unknown."""
         placer = self._placers.get(info.facts.scheduler_name)
         return placer is not None and placer.is_sure_to_reserve(info, row)
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
-        if not isinstance(info, PodInfo):  # compiled code would take None
+        if not isinstance(info, PodInfo):  # compiled code would accept None unchecked
             raise TypeError(f"expected a Pod from parse, got a {type(info).__name__}")
         return self._profiles.assumptions.assume(info, node_name)
 

@@ -1,4 +1,4 @@
-"""``ProfileSet``: what an engine builds from its configuration, and the questions that other packages ask about that.
+"""``ProfileSet``: what an engine builds from its configuration, and the queries that other packages make about it.
 
 Each profile has a ``Framework``, which holds its plugins, and a ``Placer``, which chooses nodes with them.
 """
@@ -49,11 +49,11 @@ class ProfileSet:
 
     Attributes:
         tie_stream: The random numbers that break ties; None if the first node wins.
-        sampler: It knows the order in which nodes are searched, and where the next search starts.
+        sampler: Holds the order in which nodes are searched, and where the next search starts.
         availability: The resources available on each node, by Pod priority.
         states: The cycle states after PreFilter, each shared by the Pods that look the same to all plugins.
-        own_callbacks: The observers of objects and the listeners to nominations that the profiles have registered. Any later one is that
-            of a scheduling loop.
+        own_callbacks: The observers of objects and the listeners to nominations that the profiles have registered. Any that are added
+            later belong to a scheduling loop.
     """
 
     def __init__(
@@ -164,7 +164,7 @@ class ProfileSet:
         return Routes(placed, rejected, preempting, python=dict(python.most_common()) if python else {}, plugins=plugins)
 
     def replace_score(self, score: Score) -> None:
-        """Give profiles that have a ``score`` another one, or the same without its cached scores and its counts."""
+        """Replace the user's ``score`` in each profile that has one. Even with the same function, cached scores and counts are reset."""
         self.user_parts = self.user_parts._replace(score=score)
         for step in self._score_steps():
             step.use(ScoreFunction(score))

@@ -1,6 +1,6 @@
 """Let one engine serve one replay after another, since it takes longer to build than a short replay takes to run.
 
-This works only with built-in plugins, whose state ``restart`` knows.
+This works only with built-in plugins, since ``restart`` cannot reset the state of any other.
 """
 
 from kubesim.scheduler.config.profile import SchedulerConfig
@@ -33,7 +33,8 @@ class EngineReuse:
     def restart(self, keeps_profiles: bool) -> bool:
         """Detach an engine without Pods from its scheduling loop, and reset its counters. Return whether it still has profiles.
 
-        If not, it needs ``set_profiles``. They are also dropped if a Pod took the Python cycle, whose caches would keep that Pod alive.
+        If not, call ``set_profiles``. Even with ``keeps_profiles``, they are dropped if a Pod took the Python cycle, whose caches would
+        keep that Pod alive.
         """
         engine = self._engine
         profiles = engine.profile_set
@@ -59,7 +60,7 @@ class EngineReuse:
         vars(self._engine).pop("filters", None)  # a cached property
 
     def can_take_profiles(self, config: SchedulerConfig) -> bool:
-        """Return whether a configuration differs from the engine's in nothing that ``set_profiles`` leaves as it is."""
+        """Return whether ``set_profiles`` can apply a configuration. It cannot change the release, the tie break, or whether to sample."""
         present = self._engine.config
         has_same_basis = (config.release, config.tie_break) == (present.release, present.tie_break)
         return has_same_basis and samples_nodes(config) == samples_nodes(present)

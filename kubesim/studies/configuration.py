@@ -36,7 +36,7 @@ def configure_run(workload: Workload, options: Mapping[str, Any]) -> ClusterConf
 
 
 def trace_needs(workload: Workload) -> tuple[object, ...]:
-    """Return all that a configuration depends on in the trace."""
+    """Return the properties of the trace that a configuration depends on. Callers use them as a cache key."""
     assert workload.trace is not None
     if workload.is_trace_plain:
         return [], False, False, False, False
@@ -51,7 +51,7 @@ def trace_needs(workload: Workload) -> tuple[object, ...]:
 
 
 def configure_cluster(workload: Workload, options: Mapping[str, Any]) -> ClusterConfig:
-    """Like ``configure_run``, but of the replay options read only ``overcommit``."""
+    """Like ``configure_run``, but ignore all replay options except ``overcommit``."""
     # Collect the arguments of ``Cluster``. Later lines override earlier ones. The cluster's timeline of writes is off by default.
     arguments = {"timeline_entries_max": 0, **(workload.snapshot.arguments if workload.snapshot else {}), **workload.cluster_arguments()}
     arguments |= {name: value for name, value in options.items() if name not in dispatch.OPTIONS}
@@ -125,7 +125,7 @@ def _snapshot_node_arguments(workload: Workload, snapshot: "Snapshot", nodes: An
 
 
 def check_option_names(options: Mapping[str, Any], caller: str, own: Collection[str]) -> None:
-    """Raise ValueError for an option that neither ``Cluster`` has, nor ``caller`` among its ``own`` arguments."""
+    """Raise ValueError for an option that is neither an argument of ``Cluster`` nor one of the ``own`` arguments of ``caller``."""
     try:
         check_names(options, caller, own)
     except TypeError as error:

@@ -1,14 +1,14 @@
 # Cancel the jobs whose ``cancel_after`` has passed. The reference is ``TraceFeed.cancel`` in _core/replay/feed.pyx.
 #
-# A cancelled unit ends like any other, so the scheduler hears of that through the watch. If it had no node yet, the scheduler then takes it
-# out of its queue. Arrays in ``_J`` have an entry per job, and in ``_P`` per Pod.
+# A cancelled unit ends like any other, so the watch reports its end to the scheduler. If the unit had
+# no node yet, the scheduler then removes it from its queue. Array suffixes: J jobs, P Pods.
 
 
 @cython.final
 cdef class CancelTimers:
     """The times at which jobs that have arrived are cancelled."""
 
-    cdef Heap timers          # of ``Exit``, whose ``ticket`` is the job. That of a job which is over stays until it is the first
+    cdef Heap timers          # of ``Exit``, whose ``ticket`` is the job. A finished job's timer is dropped when it reaches the top
     cdef int64_t *after_ns_J  # the job's ``cancel_after``, or NEVER
     cdef uint8_t *is_over_J   # whether it has ended or is cancelled
 
@@ -17,7 +17,7 @@ cdef class CancelTimers:
         cdef Column given_ns_J
         self.after_ns_J = <int64_t *> memory.zeroed(view.job_count * sizeof(int64_t))
         self.is_over_J = <uint8_t *> memory.zeroed(view.job_count)
-        if view.trace.cancel_after_ns_J is not None:  # otherwise the run takes jobs, and writes each value at the arrival
+        if view.trace.cancel_after_ns_J is not None:  # otherwise jobs are submitted during the run, and open_run.pxi writes each value
             given_ns_J = view.column(view.trace.cancel_after_ns_J)
             for job in range(view.job_count):
                 self.after_ns_J[job] = value_at(given_ns_J, job)
@@ -34,7 +34,7 @@ cdef class CancelTimers:
 
 
 cdef int cancel_due_jobs(ArrayLoop loop) except -1 with gil:
-    """Run after the exits of an instant, and before all its other events."""
+    """Cancel the jobs whose timers are due. This runs after the exits of an instant, and before all its other events."""
     cdef Exit due
     while loop.feed.cancel_ns <= loop.instant.now_ns:
         due = (<Exit *> loop.feed.cancel_timers.timers.block)[0]
@@ -45,7 +45,7 @@ cdef int cancel_due_jobs(ArrayLoop loop) except -1 with gil:
 
 
 cdef int cancel_job(ArrayLoop loop, Py_ssize_t job) except -1:
-    """End the units of a job that have not exited. The job ends when the feed has heard of all that exist."""
+    """End the units of a job that have not exited. The job ends once the feed has received the end of each unit that exists."""
     cdef Py_ssize_t pod, first_pod = loop.view.first_pod(job)
     cdef Py_ssize_t size = loop.view.job_size(job)
     cdef Py_ssize_t existing_count = 0
@@ -59,10 +59,10 @@ cdef int cancel_job(ArrayLoop loop, Py_ssize_t job) except -1:
         if unit.state_to_report in (COMPLETED, TIMED_OUT):
             finished_count += unit.size
         else:
-            unit.holder_count = 2  # the watch may deliver this end before the feed hears of it
+            unit.holder_count = 2  # the watch and the feed both need the record, and the watch may be done with it first
             loop.kubelets.halt(unit)
             loop.store.end(unit, CANCELLED)
-    if finished_count == size:  # it completes in this instant
+    if finished_count == size:  # the job completes in this instant anyway
         return 0
     if loop.kubelets.tracker is not None:
         for pod in range(first_pod, first_pod + size):

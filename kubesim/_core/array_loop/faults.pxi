@@ -4,11 +4,11 @@
 # ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``new_attempt``. A run with faults always
 # tracks the Pods' progress, and so holds the GIL.
 #
-# A fault may hit only some Pods of a gang, so each has its own record, a *member*, and its kubelet starts and ends it alone. The gang
-# works, and has a timer for its exit, only while all members run.
+# A fault may hit only some Pods of a gang. So each Pod has its own record, a *member*, which its kubelet starts and ends separately. The
+# gang makes progress, and has a timer for its exit, only while all members run.
 #
 # A node has a *row*, its index in the scheduler's arrays, and a *number*, its index in the log. An *attempt* is a Pod from its creation to
-# its end. A *mask* is a set of rows that some Pods may use, and an *exclusion* numbers the reasons why the other rows are not in it.
+# its end. A *mask* is a set of rows that some Pods may use, and its *exclusion* is a number for the reasons why the others are excluded.
 # The references are _core/replay/kubelets.pyx and store.pyx, and ``BacklogScreen.wakes`` in scheduler/backlog/screen.py.
 
 
@@ -125,7 +125,7 @@ cdef class NodeFaults:
             pod = pod.next_member
 
     cdef int show_to_controllers(self, Unit *unit) except -1 with gil:
-        """Report the Pods on tainted nodes, of a unit or a member whose binding or end the watch has delivered."""
+        """The watch has delivered the binding or the end of a unit or a member. Report those of its Pods that are on tainted nodes."""
         cdef Unit *pod = first_record(unit)
         for _ in range(unit.size if self.tainted_nodes else 0):
             if self.store.plan.number_N[pod.row] in self.tainted_nodes:
@@ -151,7 +151,10 @@ cdef class NodeFaults:
         return queue.waiting.count + queue.active.count + queue.backoff.count > 0
 
     def retry_cohorts(self, is_retried_M, Py_ssize_t member_count_max):
-        """Force a retry of the units in cohorts (cohorts.pxi) whose mask is flagged; of all, if there are at most ``member_count_max``."""
+        """Force a retry of each unit in a cohort (cohorts.pxi) whose mask is flagged in ``is_retried_M``.
+
+        If the cohorts have at most ``member_count_max`` units in total, retry them all.
+        """
         cdef Queue queue = self.scheduler.queue
         cdef Py_ssize_t index
         if queue.cohort_member_count <= member_count_max:

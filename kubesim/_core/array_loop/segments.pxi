@@ -1,13 +1,13 @@
 # Place the Pods of a job with a ``topology``: each segment in one domain. _core/batch/nodes/domains.pyx explains the terms.
 #
-# The reference is scheduler/runtime/gang_topology.py. The array loop has such jobs only behind a batch queue, which releases none that
-# does not fit. Their Pods are equal, and the run has no nominations, samples of the nodes, or shares of GPUs (arrays/topologies.py).
+# The reference is scheduler/runtime/gang_topology.py. The array loop runs such jobs only with a batch queue, which releases a job only if
+# it fits. The Pods of a job are equal, and the run has no nominations, node sampling or shared GPUs (studies/replay/arrays/topologies.py).
 #
 # A set of rows (suffix ``_B``) has one word for each *block* of 64 rows. An array in ``_D`` has an entry per domain.
 
 
 cdef bint place_segments(Placer placer, Shape *shape, Py_ssize_t first_pod, Py_ssize_t size, bint has_limits) except -1 nogil:
-    """Do ``Placer.place``."""
+    """Implement ``Placer.place`` for a job with a topology."""
     cdef Topology topology = topology_of(placer.domains, placer.view.job_of(first_pod))
     cdef Py_ssize_t position = 0, number, row
     placer.view.read_requests(shape, first_pod)
@@ -26,7 +26,10 @@ cdef bint place_segments(Placer placer, Shape *shape, Py_ssize_t first_pod, Py_s
 
 
 cdef int count_room(Placer placer, const Shape *shape, const Topology *topology, Py_ssize_t size, bint has_limits) except -1 nogil:
-    """Count the room of each domain, and set ``fitting_B``. A batch queue counts only up to ``size``, so such a limit takes no room."""
+    """Count the room of each domain, and set ``fitting_B`` to the rows that pass the filters.
+
+    A batch queue caps each row's limit at ``size``. A limit that high may stand for more room, so it is ignored.
+    """
     cdef Py_ssize_t block, row, count
     cdef uint64_t rows
     cdef Domain *domain_D = placer.domains.items
@@ -44,7 +47,7 @@ cdef int count_room(Placer placer, const Shape *shape, const Topology *topology,
 
 
 cdef void select_domain(Placer placer, const Topology *topology, Py_ssize_t number) noexcept nogil:
-    """Set ``domain_B`` to those of ``fitting_B`` that are in a domain."""
+    """Set ``domain_B`` to the rows of ``fitting_B`` that are in the domain with this number."""
     cdef RowList nodes = rows_in(placer.domains, topology, number)
     cdef Py_ssize_t row
     clear_rows(placer.domain_B, placer.nodes.block_count)

@@ -80,11 +80,11 @@ class ConditionWait:
             return False
         if interval_ns is not None:
             return polling.run_at_intervals(plane, run_cluster, self.holds, start_ns, interval_ns, until_ns)
-        reads = None if isinstance(self.condition, str) else clock_reads  # a string reads only stored objects
+        reads = None if isinstance(self.condition, str) else clock_reads  # a condition string reads only stored objects
         return polling.run_until(plane, run_cluster, self.holds, max(until_ns, plane.kernel.now_ns), reads)
 
     def _let_controllers_react(self, run_to: Callable[[int], object], timeout_ns: int | None) -> bool:
-        """Return whether ``timeout_ns`` has passed meanwhile, with a false condition."""
+        """Run the steps of ``CatchUp``. Return True if they reached the time ``timeout_ns`` and the condition was false then."""
         self._catch_up.forget_writes()
         is_late = False
         for step_end_ns, must_hold in self.catch_up_steps(timeout_ns):
@@ -94,7 +94,7 @@ class ConditionWait:
         return is_late
 
     def failure(self, timeout: Duration, limits: str) -> WaitFailure:
-        """Say why the condition does not hold. ``limits`` continues the first line."""
+        """Return why the condition does not hold. ``limits`` is text to append to the first line, such as how often it was checked."""
         cluster = self._cluster
         is_string = isinstance(self.condition, str)
         what = str(self.condition) if is_string else "the condition"

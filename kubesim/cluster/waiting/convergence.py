@@ -7,13 +7,13 @@ from kubesim.cluster.plane.control_plane import ControlPlane
 from kubesim.cluster.programs.supervisor import Supervisor
 from kubesim.cluster.waiting.extender_outage import ExtenderPatience, has_extenders, has_own_error_limit
 
-NODE_RETRIES_MAX = 5  # how many retries of a refused write of a Node are awaited
+NODE_RETRIES_MAX = 5  # how many times to wait for a kubelet to retry a refused write to its Node
 
 
 def run_to_convergence(
     plane: ControlPlane, supervisor: Supervisor, until_ns: int, run_to: Callable[..., object], run_until_idle: Callable[[int], object]
 ) -> None:
-    """Run until the cluster is idle. Then let a refused write of a Node be retried a few times, since the refusal may have ended."""
+    """Run until the cluster is idle. Then let kubelets retry refused writes to their Nodes a few times, since those may now succeed."""
     await_plane: Callable[[], object] = partial(run_until_idle, until_ns)
     if has_extenders(plane) and not has_own_error_limit(plane):
         await_plane = ExtenderPatience(plane, until_ns, run_until_idle, run_to).run_until_idle

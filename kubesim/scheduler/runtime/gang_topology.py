@@ -39,7 +39,7 @@ class DomainChoice(NamedTuple):
 
 
 class GangTopology(Plugin):
-    """Leaves a Pod only the nodes of its segment's domain. It preempts for no Pod.
+    """Restricts a Pod to the nodes of its segment's domain. Its rejections are unresolvable, so they never lead to preemption.
 
     Attributes:
         other_filters: The profile's other filters, which say which nodes are feasible. The framework sets them.
@@ -59,7 +59,7 @@ class GangTopology(Plugin):
 
     @contextmanager
     def within(self, limits: Ints | list[int] | None) -> Iterator[None]:
-        """Within the block, count only the room that a dry run's limits leave. A list gives each Pod its node, so all nodes pass."""
+        """Within the block, count only the room that a dry run's limits leave. A list fixes each Pod's node, so the filter is skipped."""
         outer_limits = self._limits
         self._limits = limits
         try:
@@ -166,7 +166,7 @@ class GangTopology(Plugin):
         return np.asarray(np.maximum(room_K, 0))
 
     def _limited_room(self, room_K: Ints, rows: Ints, segment: Segment, members: list[Member]) -> Ints:
-        """Return the room within the limits. A batch queue counts only up to the size of the gang, so such a limit takes no room."""
+        """Return the room within the limits. A batch queue caps each limit at the gang's size, so a limit that high is ignored."""
         assert self._limits is not None
         limit_N = np.pad(self._limits, (0, max(self.table.row_count - len(self._limits), 0)))
         taken_N = np.bincount([member.row for member in members], minlength=len(limit_N))
@@ -175,7 +175,7 @@ class GangTopology(Plugin):
 
 
 def domain_numbers(table: NodeTable, label: str) -> Ints:
-    """Return the domain of each row. Domains are numbered in the order of their first nodes, and the nodes without the label are one."""
+    """Return the domain of each row. Domains are numbered in the order of their first nodes. Nodes without the label form one domain."""
     _, first_rows, value_N = np.unique(table.take(table.label_column(label).ids_N, None), return_index=True, return_inverse=True)
     return np.asarray(first_rows.argsort().argsort()[value_N])
 

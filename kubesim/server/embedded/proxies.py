@@ -35,13 +35,13 @@ class ClusterInThread(_ClusterMethods):
         """Advance the clock by a duration such as ``"5m"``. Clients receive their watch events in time order."""
         served = self._served
         served.wait(served._process.driver.advance(duration_ns("duration", duration)))
-        check_intact(served._process.driver.kernel)  # afterwards, since the server's own events may break it meanwhile
+        check_intact(served._process.driver.kernel)  # checked afterwards, since an event may break the kernel during the advance
         return self
 
     run_for = advance  # type: ignore[assignment]  # it shows no progress
 
     def __getattr__(self, name: str) -> Any:
-        # A change of threads costs more than most reads, so a method is looked up together with its call.
+        # A switch of threads costs more than most reads, so a method is looked up and called in one switch.
         if isinstance(getattr(Cluster, name, None), FunctionType):
             return partial(self._call_method, name)
         value = self._served._with_cluster(attrgetter(name))

@@ -54,9 +54,9 @@ class ServedWaiter:
             return self._wait_in_caller(wait.condition, end_ns, deadline)
 
     async def _let_controllers_react(self, wait: ConditionWait, timeout_ns: int) -> bool:
-        """Run the steps of ``CatchUp``, and let the clients react to each watch event. In real time, the steps take real time.
+        """Run the steps of ``CatchUp``, and let the clients react to each watch event. On the wall clock, the steps take real time.
 
-        Return whether ``timeout_ns`` has passed meanwhile, with a false condition.
+        Return True if the steps reached the time ``timeout_ns`` and the condition was false then.
         """
         cluster = self._process.cluster
         deadline = self._loop.time() + CATCH_UP_SECONDS_MAX

@@ -51,13 +51,13 @@ def start_run(
 
     A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``need`` names a
     feature for which the caller requires cluster mode, and ``decisions`` the kind that the caller makes, as in ``SteppedReplay``.
-    ``spare`` has the engine of an earlier run, and ``checks`` are those of ``config``, if the caller has kept them.
+    ``spare`` has the engine of an earlier run, for reuse. ``checks`` is ``ConfigChecks.of(config)``, if the caller has cached it.
     """
     seed, checks = plain_number(seed), checks or ConfigChecks.of(config)
     mode, reason = choose_mode(workload.mode, need or _first_requirement(workload, config, checks))
     nodes = reference_nodes or config.all_nodes
     if mode != DIRECT or type(seed) is not int or not 0 <= seed <= SEED_MAX:
-        config = replace(config, seed=seed)  # it checks the seed, but also each node
+        config = replace(config, seed=seed)  # this validates the seed, but also each node, so direct mode avoids it
     trace = _trace_to_play(workload, config, seed, nodes)
     if trace is not None and mode == DIRECT:
         player, loop_reason = _direct_player(workload, config, seed, trace, decisions, spare)
@@ -85,7 +85,7 @@ def _trace_to_play(workload: Workload, config: ClusterConfig, seed: int, nodes: 
         return None
     trace = (
         checked_copy(workload.trace) if workload.is_trace_shared else workload.trace
-    )  # compiled code trusts the arrays, and results keep them
+    )  # the user may edit a shared trace, but compiled code trusts its arrays, and the results keep them
     if not workload.is_trace_plain and may_have_topology(trace):
         check_beside_topologies(trace, config, has_other_pods=workload.manifest is not None or bool(workload.pods))
     if workload.saturate is not None:
@@ -96,7 +96,7 @@ def _trace_to_play(workload: Workload, config: ClusterConfig, seed: int, nodes: 
 def _direct_player(
     workload: Workload, config: ClusterConfig, seed: int, trace: Trace, decisions: str, spare: FixedNodes | None
 ) -> tuple[Player, str]:
-    """Return the player of a direct replay, and the reason if that is not the array loop."""
+    """Return the player of a direct replay, and the reason why it cannot use the array loop, or "" if it does."""
     plan, spare = coverage(config, trace, workload.faults, decisions, spare)
     if not isinstance(plan, str):
         assert spare is not None
@@ -105,7 +105,7 @@ def _direct_player(
         from kubesim.studies.replay.arrays.faults import FaultPlayer  # slow to import
 
         return FaultPlayer(config, seed, trace, spare, plan, workload.faults), ""
-    # A run on a used engine is too small to be worth the collections that ``long_creation`` starts.
+    # A run on a reused engine is too small to be worth the garbage collections that ``long_creation`` starts.
     new_player: Callable[..., DirectPlayer] = _new_player_and_engine if spare is None else DirectPlayer
     return new_player(config, seed, trace, workload.faults, spare), plan
 

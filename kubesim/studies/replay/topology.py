@@ -1,4 +1,4 @@
-"""Refuse the options of a replay beside which the column ``topology`` would not be obeyed."""
+"""Refuse the options of a replay with which the column ``topology`` would not be obeyed."""
 
 import numpy as np
 
@@ -11,11 +11,11 @@ from kubesim.workload.traces.trace import Trace
 
 
 def check_beside_topologies(trace: Trace, config: ClusterConfig, has_other_pods: bool) -> None:
-    """Raise ValueError if a replay cannot obey the topology of a job. ``has_other_pods`` says that some are from outside the trace."""
+    """Raise ValueError if a replay cannot obey the topology of a job. ``has_other_pods`` is true if some Pods are not the trace's."""
     topologies = JobTopologies.of(trace)
     if topologies is None:
         return
-    check_topologies(trace)  # the reader has not seen a trace that was split or edited later
+    check_topologies(trace)  # the trace may have been split or edited since its reader checked it
     jobs = topologies.jobs
     if option := _unsupported_option(config):
         raise topology_error(trace, jobs[0], f"which cannot be combined with {option}")
@@ -39,6 +39,6 @@ def _unsupported_option(config: ClusterConfig) -> str:
 
 
 def _may_preempt(config: ClusterConfig) -> bool:
-    """A queue that suspends makes room itself, so the scheduler never has to."""
+    """Return whether the scheduler may preempt. A queue that suspends jobs makes room itself, so the scheduler never has to."""
     suspends = isinstance(config, ReplayConfig) and isinstance(config.queue, BatchQueue) and config.queue.suspend
     return not suspends and config.scheduler is not None and config.scheduler.enables("DefaultPreemption")

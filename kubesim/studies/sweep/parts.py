@@ -1,7 +1,7 @@
 """Give a worker each large *part* of a study once, and not with every task. A part is the memory of an array, or a long pickle.
 
 For workers on this machine, the parts are in one file. It has no name, so nothing is left of it if the study is killed. A worker inherits
-its descriptor, and a run maps it copy-on-write. So a run pays only for the pages that it uses, and cannot change those of another.
+its descriptor, and a run maps it copy-on-write. So a run pays only for the pages that it uses, and cannot change another run's.
 """
 
 import ctypes
@@ -35,7 +35,7 @@ Share = Callable[[memoryview], Part]  # makes a part available to the workers
 
 
 class PartFile:
-    """The parts of a study for the workers on this machine. As an argument of a new process, it lets that inherit the file."""
+    """The parts of a study for the workers on this machine. A new process that gets it as an argument inherits the file."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file

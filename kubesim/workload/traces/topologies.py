@@ -41,7 +41,7 @@ class JobTopologies(NamedTuple):
 
 
 def may_have_topology(trace: Trace) -> bool:
-    """Return whether any template has a topology. No job need use that template."""
+    """Return whether any template has a topology. It is possible that no job uses that template."""
     return any(SEGMENT_LABEL in template.labels for template in trace.templates)
 
 
@@ -65,7 +65,7 @@ def check_topologies(trace: Trace) -> None:
     if trace.objects is not None:
         raise topology_error(trace, jobs[0], "but Pods that are given as objects form no gang; expected the jobs of a table")
     size_J = trace.size_J
-    differs_P = np.zeros(trace.pod_count, bool)  # from the Pod before it in the same job
+    differs_P = np.zeros(trace.pod_count, bool)  # whether a Pod's requests differ from those of the previous Pod of its job
     for amount_P in trace.requests_PR.T:
         differs_P[1:] |= amount_P[1:] != amount_P[:-1]
     differs_P[trace.first_pod_J] = False

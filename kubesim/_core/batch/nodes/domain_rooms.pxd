@@ -9,11 +9,11 @@ cdef enum:
     KINDS_MAX = 64  # shrinks to 2
 
 
-cdef struct DomainRoom:  # for one kind of Pod
+cdef struct DomainRoom:  # the room in one domain for one kind of Pod
     int64_t free_count     # how many fit now
     int64_t free_version   # the domain's entry in ``Domains.version_LD`` when that was counted, or 0
-    Track future           # the changes of that number; see domain_search.pyx
-    int64_t future_version
+    Track future           # how many fit at each later time; see domain_search.pyx
+    int64_t future_version  # as ``free_version``, for ``future``
 
 
 cdef struct PodKind:  # Pods that fit in the same places
@@ -24,7 +24,7 @@ cdef struct PodKind:  # Pods that fit in the same places
 
 
 cdef struct CachedKind:
-    PodKind kind        # it owns its amounts
+    PodKind kind        # its ``amounts_R`` is a copy, which the cache frees
     DomainRoom *room_D
     Py_ssize_t capacity  # of ``room_D``
 
@@ -34,7 +34,7 @@ cdef class DomainRooms:
     cdef Domains domains
     cdef size_t amount_bytes
     cdef CachedKind cached[KINDS_MAX]
-    cdef Py_ssize_t added_count   # since the cache was last emptied. A further kind replaces the oldest
+    cdef Py_ssize_t added_count   # the kinds added since the cache was last emptied. If it is full, a new kind replaces the oldest
     cdef int64_t layout_version   # that of ``domains`` for which the cache holds
 
     cdef DomainRoom *of_kind(self, PodKind kind) except NULL

@@ -1,4 +1,4 @@
-"""``DomainRooms``: cache the room in each domain for the recent kinds of Pods, so that a question reads only the domains that have changed.
+"""``DomainRooms``: cache the room in each domain for recent kinds of Pods, so that a test of fit recounts only the changed domains.
 
 For example, a gang ends in one of 56 racks. The test of the next gang then counts the 18 nodes of that rack again, and takes the room of
 the other racks from here. domains.pyx explains the terms. segments.pxi and domain_search.pyx fill the entries.
@@ -28,7 +28,7 @@ cdef class DomainRooms:
             PyMem_Free(<void *> self.cached[position].kind.amounts_R)
 
     cdef DomainRoom *of_kind(self, PodKind kind) except NULL:
-        """Return the entry of each domain. They are valid until the next call."""
+        """Return this kind's array of entries, one per domain. It is valid until the next call."""
         cdef Py_ssize_t position
         cdef CachedKind *cached
         if self.layout_version != self.domains.layout_version:
@@ -50,7 +50,7 @@ cdef inline bint is_same_kind(DomainRooms self, const PodKind *one, const PodKin
 
 
 cdef int replace_kind(DomainRooms self, CachedKind *cached, PodKind kind) except -1:
-    """Give the memory of one kind to another, of which nothing is known yet."""
+    """Reuse a slot of the cache for another kind, and mark all its entries as out of date."""
     cdef Py_ssize_t domain, count = self.domains.count_L[kind.label]
     if cached.capacity < count:
         cached.room_D = <DomainRoom *> reallocate(cached.room_D, count * sizeof(DomainRoom))

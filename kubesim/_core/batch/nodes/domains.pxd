@@ -18,7 +18,7 @@ cdef struct RowList:
 
 cdef struct Domain:
     int64_t room       # the Pods that fit there, as ``add_room`` has counted them
-    int64_t usable     # ``add_room`` keeps this at the part of that room which whole segments fill
+    int64_t usable     # ``room`` rounded down to whole segments; ``add_room`` updates it
     int64_t pod_count  # after ``choose``: the Pods that it gets
     int64_t position   # after ``choose``, if it gets any: its index in ``chosen``
 
@@ -34,7 +34,7 @@ cdef class Domains:
     cdef const int32_t[::1] count_L      # the number of domains
     cdef int64_t[:, ::1] version_LD      # grows with each ``note_node_change`` in the domain
     cdef int64_t layout_version          # grows whenever all nodes may have changed
-    cdef Domain *items
+    cdef Domain *items                   # scratch space, with an entry per domain
     cdef Py_ssize_t count                # the largest of ``count_L``
     cdef int32_t *chosen                 # the domains that get Pods, in the order of those Pods
 
@@ -63,9 +63,9 @@ cdef inline int64_t in_segments(const Topology *topology, int64_t room) noexcept
 
 
 cdef inline void note_node_change(Domains domains, Py_ssize_t row) noexcept:
-    """Outdate what domain_rooms.pyx has cached about the domains of a node."""
+    """Invalidate what domain_rooms.pyx has cached about the domains of a node."""
     cdef Py_ssize_t label
-    if row < domains.domain_LN.shape[1]:  # a pooled model has two rows, even if there is only one node
+    if row < domains.domain_LN.shape[1]:  # a pooled model (node_model.pyx) has two rows, even if there is only one node
         for label in range(domains.domain_LN.shape[0]):
             domains.version_LD[label, domains.domain_LN[label, row]] += 1
 
@@ -75,7 +75,7 @@ cdef inline void clear_room(Domains domains) noexcept nogil:
 
 
 cdef inline int64_t add_room(Domains domains, const Topology *topology, Py_ssize_t row, int64_t change) noexcept nogil:
-    """Change the room on a node by so many Pods. Return by how many that changes the Pods that fit in whole segments."""
+    """Add ``change`` Pods to the room of a node's domain. Return the change in the number of Pods that fit in whole segments."""
     cdef Domain *domain = &domains.items[topology.domain_N[row]]
     cdef int64_t old_usable = domain.usable
     domain.room += change

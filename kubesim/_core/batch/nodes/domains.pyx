@@ -20,7 +20,7 @@ import numpy as np
 
 @cython.final
 cdef class Domains:
-    """For each question, call ``clear_room``, then ``add_room`` for each node, and then perhaps ``choose``.
+    """For each test of a job, call ``clear_room``, then ``add_room`` for each node, and then perhaps ``choose``.
 
     Args:
         label_J: The index of the label that each job's topology names, or -1 if it has none.
@@ -40,7 +40,7 @@ cdef class Domains:
         PyMem_Free(self.chosen)
 
     def set_nodes(self, domain_LN):
-        """Take the domain of each node. Those of one label are numbered from 0, in the order of their first nodes."""
+        """Set each node's domain for each label. The domains of a label are numbered from 0, in the order of their first nodes."""
         self.domain_LN = domain_LN
         self.count_L = domain_LN.max(axis=1) + 1
         self.count = domain_LN.max() + 1
@@ -54,8 +54,8 @@ cdef class Domains:
     cdef Py_ssize_t choose(self, int64_t segment_size, int64_t pod_count) noexcept nogil:
         """Give each segment in turn the domain with the least room that holds it. Return the length of ``chosen``.
 
-        That is 0 if some segment finds no domain. One that has taken a segment has even less room, so it takes the next ones too until it
-        is full.
+        Return 0 if some segment finds no domain. A domain that has taken a segment has even less room, so it takes the next segments too,
+        until it is full.
         """
         cdef Py_ssize_t number, best_number = 0, position = 0
         cdef Domain *domain

@@ -2,11 +2,11 @@
 
 
 cdef bint fits_in_domains(NodeResources resources, const int64_t *amounts_NC, const UnitRequest *request) noexcept:
-    """Do ``NodeResources.fits``."""
+    """Implement ``NodeResources.fits`` for a request with a topology."""
     cdef Py_ssize_t row
     cdef int64_t count = 0, total = 0
     cdef const int64_t *free_C
-    cdef const int64_t *counted_C = NULL  # most questions are about empty nodes, of which many in a row are equal
+    cdef const int64_t *counted_C = NULL  # the amounts that ``count`` is for. Most tests are on empty nodes, which are often equal
     clear_room(resources.domains)
     for row in request.partition.rows[: request.partition.row_count]:
         free_C = amounts_NC + row * resources.width
@@ -22,7 +22,7 @@ cdef bint fits_in_domains(NodeResources resources, const int64_t *amounts_NC, co
 
 
 cdef bint fits_in_domains_now(NodeResources resources, const UnitRequest *request) except -1:
-    """Do ``NodeResources.fits_now``."""
+    """Implement ``NodeResources.fits_now`` for a request with a topology."""
     if not has_cached_rooms(resources, request):
         return fits_in_domains(resources, &resources.free_NC[0, 0], request)
     cdef DomainRoom *room_D = cached_rooms(resources, request)
@@ -42,7 +42,7 @@ cdef inline int64_t add_node_room(NodeResources resources, Py_ssize_t row, const
 
 
 cdef list pack_segments(NodeResources resources, const UnitRequest *request, const int64_t *room_NC, bint prefers_full):
-    """Do ``NodeResources.pack``."""
+    """Implement ``NodeResources.pack`` for a request with a topology."""
     cdef Domains domains = resources.domains
     cdef UnitRequest unbounded = without_count(request)
     cdef Py_ssize_t row

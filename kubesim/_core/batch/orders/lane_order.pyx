@@ -1,15 +1,15 @@
-"""``LaneOrder``: the order of a batch queue that goes by fair shares, or whose jobs are submitted during the run.
+"""``LaneOrder``: the order of a batch queue that sorts by fair shares, or whose jobs are submitted during the run.
 
 The order is by priority, by the fair shares of the owners if there are any, by a fixed time such as the duration, and by arrival.
 It searches a tree of similar jobs as an ``IndexedOrder`` does, whose file explains how. But its tree has only the *members*, the jobs that
 wait now, and grows and shrinks with them (lane_tree.pxi). So it need not know the jobs in advance.
 
-A *lane* is a subtree with similar jobs of one owner. A new share changes nothing within a lane. The subtrees above the lanes have bounds
-for the shares of their owners (lane_shares.pxi).
+A *lane* is a subtree with similar jobs of one owner. When that owner's share changes, the order within the lane stays the same. The
+subtrees above the lanes have lower bounds for the shares of their owners (lane_shares.pxi).
 
 ``take`` hides a member from later searches until ``rewind``. The other members are *visible*.
 
-Array suffixes: J jobs, O owners, T subtrees, X columns of a profile, Q members.
+Array suffixes: J jobs, O owners, T subtrees, X columns of a profile (job_filter.pyx), Q members.
 """
 
 cimport cython
@@ -43,8 +43,8 @@ cdef enum:
 cdef struct Subtree:
     Ranked first              # the first of its visible members, whatever the shares; or ``NO_MEMBER``
     int64_t too_large_at      # ``partitions.version`` when a search last found all its visible members too large, or 0
-    int32_t bit               # the first in which the codes of its members differ; LEAF for a single member
-    int32_t parent            # of an unused subtree, the next unused one
+    int32_t bit               # the first bit in which its members' codes (lane_tree.pxi) differ; LEAF for a single member
+    int32_t parent            # in an unused subtree, this links to the next unused one
     int32_t children[2]       # by the value of that bit
     int32_t owner, partition  # the one that all its members share, or SEVERAL
     int32_t earliest, latest  # within a lane, the lowest and the highest index of its members
@@ -74,19 +74,19 @@ cdef class LaneOrder(Order):
     cdef int measure
     cdef Partitions partitions   # None if the filter has no sizes
 
-    cdef object memory           # the array that has ``records``
+    cdef object memory           # the numpy array that owns the memory of ``records``
     cdef char *records           # each subtree, followed by the minimum profile of its members
     cdef Py_ssize_t record_bytes
     cdef int32_t root
-    cdef int32_t last_index      # the highest that a subtree has had
-    cdef int32_t first_unused    # of the subtrees up to that one; NO_SUBTREE if all are in use
+    cdef int32_t last_index      # the highest index that a subtree has had so far
+    cdef int32_t first_unused    # the head of the list of released subtrees; NO_SUBTREE if it is empty
     cdef int32_t *leaf_J         # NO_SUBTREE unless the job is in the tree
     cdef Py_ssize_t leaf_count
 
     cdef Fifo hidden_jobs        # since the last ``rewind``; they need not be members
     cdef uint8_t *is_hidden_J
     cdef Py_ssize_t last_job     # the last that was taken since ``rewind``, or -1. Only the next search hides it
-    cdef Ranked best             # of the passing jobs that the current search has found
+    cdef Ranked best             # the best job so far in the current search that passes the filter
 
     # Only with shares:
     cdef FairShares shares
@@ -96,8 +96,8 @@ cdef class LaneOrder(Order):
     cdef int32_t *waiting        # the owners that have a lane, in no order
     cdef int32_t *position_O     # the index of each in that array
     cdef Py_ssize_t waiting_count
-    cdef double deflation        # turns an inflated share into a little less than the present one
-    cdef Key best_key            # as ``best``, which is then only for one lane
+    cdef double deflation        # turns an inflated share (shares.pyx) into a little less than the present one
+    cdef Key best_key            # the key of the best job so far. With shares, ``best`` is only the best within one lane
     cdef Key last_key            # that of ``last_job`` when it was taken
 
     def __init__(self, JobFilter job_filter not None, Jobs jobs not None, int measure, FairShares shares):
@@ -205,7 +205,7 @@ cdef class LaneOrder(Order):
         return np.asarray(job_Q)
 
     def would_swap(self, Py_ssize_t owner, Py_ssize_t other, bint was_tied, bint will_tie):
-        """For tests: return whether a member of ``other`` overtakes one of ``owner`` if the latter's share rises past the former's."""
+        """For tests: return whether a member of ``other`` overtakes one of ``owner`` if the share of ``owner`` rises past the other."""
         return swaps_owners(self, owner, other, Passing(was_tied, will_tie))
 
 
@@ -214,7 +214,7 @@ cdef inline Ranked as_ranked(LaneOrder self, Py_ssize_t job) noexcept:
 
 
 cdef Key *write_keys(LaneOrder self, Py_ssize_t index, Key *keys) noexcept:
-    """Write a key for each member of a subtree, and return the address after the last. Without shares, its time stands in for one."""
+    """Write a key for each member of a subtree, and return the address after the last. Without shares, ``used_share`` holds the time."""
     cdef const Subtree *subtree = self.at(index)
     if subtree.bit != LEAF:
         return write_keys(self, subtree.children[1], write_keys(self, subtree.children[0], keys))
@@ -256,7 +256,7 @@ cdef inline bint search_within(LaneOrder self, const Subtree *subtree) except -1
 
 
 cdef inline bint has_no_candidate(LaneOrder self, const Subtree *subtree) noexcept:
-    """Return whether a subtree has no visible member, or only those that were too large for nodes that have gained nothing since."""
+    """Return whether a subtree has no visible member, or all were found too large and their partition has gained no room since."""
     if subtree.first.job == NO_JOB:
         return True
     if not self.job_filter.checks_resources or subtree.partition == SEVERAL:
@@ -265,7 +265,7 @@ cdef inline bint has_no_candidate(LaneOrder self, const Subtree *subtree) noexce
 
 
 cdef inline int check_subtree(LaneOrder self, Py_ssize_t index) except -1:
-    """Return what the filter says of a subtree's minimum profile."""
+    """Return the filter's verdict on a subtree's minimum profile."""
     cdef const Subtree *subtree = self.at(index)
     if subtree.bit == LEAF and self.job_filter.quota is not None:  # without quotas, a leaf's record has the job's present profile
         return self.job_filter.check_job(subtree.earliest)

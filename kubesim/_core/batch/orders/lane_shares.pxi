@@ -1,6 +1,6 @@
 # The part of a ``LaneOrder`` that follows the fair shares. lane_order.pyx includes this file, and share_keys.pxd explains the bounds.
 #
-# A search skips the subtrees whose bound is behind the best job so far, or that the filter rules out. So it visits a few of many owners.
+# A search skips the subtrees whose bound is behind the best job so far, or that the filter rules out. So it visits only a few owners.
 # For example, six jobs of one priority wait, so that a key is (share, job). The lanes of A and B are under one subtree, beside that of C:
 #
 #     owner  jobs   share  first key
@@ -11,8 +11,8 @@
 # A search finds job 1, and skips the lanes of A and C. That job starts, and B's share grows to 1, which changes no bound. So the next
 # search enters the subtree of A and B again, finds job 0, and tightens the bound to (0.75, 0). C precedes that, so it returns job 2.
 #
-# The order yields what a ``RankedOrder`` would with the same keys: they stand still between two rankings, and a job that joins is not
-# yielded before the next.
+# The order yields the same jobs as a ``RankedOrder`` with the same keys would. Keys change only at a *ranking* (``begin`` or
+# ``rank_again``), and a job that joins is not yielded before the next ranking.
 
 cdef Key BEFORE_ALL = Key(INT32_MAX, 0, 0, 0)
 cdef Key AFTER_ALL = Key(<int64_t> INT32_MIN - 1, 0, 0, NO_JOB)
@@ -26,7 +26,7 @@ cdef inline Key key_of(LaneOrder self, Py_ssize_t owner, Ranked item) noexcept:
 # ---- searching. The functions that return a bint say whether all visible members of a subtree proved too large -------------------
 
 cdef Py_ssize_t peek_by_shares(LaneOrder self) except -2:
-    # Most jobs that were taken have started, or are too large. So a job is hidden only if the search will find it, or has.
+    # Most jobs that were taken have started, or are too large. So one is hidden only if the search will find it again, or just has.
     if self.last_job >= 0 and not self.job_filter.checks_resources:
         hide(self, self.last_job)
     while self.root:
@@ -45,7 +45,7 @@ cdef inline Py_ssize_t owner_of(LaneOrder self, Py_ssize_t job) noexcept:
 
 
 cdef inline bint is_passed_over(LaneOrder self, const Key *found) noexcept:
-    """Return whether a job is not behind the last one taken, whose owner may have a new share by now.
+    """Return whether the scan has passed a job: its key is not after that of the last job taken, whose owner's share may have changed.
 
     A change of speeds can let a job pass that the filter has ruled out before. A scan does not go back for it.
     """
@@ -131,7 +131,7 @@ cdef void carry_bound_up(LaneOrder self, Py_ssize_t lane) noexcept:
 
 
 cdef void forget_bounds(LaneOrder self, Py_ssize_t index) noexcept:
-    """Make the bounds in a subtree hold for any shares."""
+    """Lower the bounds in a subtree so far that they hold for any shares."""
     cdef Subtree *subtree = self.at(index)
     if subtree.owner == SEVERAL:
         self.bound_T[index] = BEFORE_ALL
@@ -190,7 +190,10 @@ cdef int insert_joined_jobs(LaneOrder self) except -1:
 
 
 cdef bint update_held_shares(LaneOrder self, bint detects_reordering) noexcept:
-    """Follow the holdings that have changed. With ``detects_reordering``, return whether the members have a new order."""
+    """Update the shares and bounds of the owners whose holdings have changed.
+
+    With ``detects_reordering``, return whether that has changed the order of the members.
+    """
     cdef Py_ssize_t owner, lane
     cdef float old_share = 0, new_share
     cdef bint has_changed = False
@@ -207,14 +210,14 @@ cdef bint update_held_shares(LaneOrder self, bint detects_reordering) noexcept:
     return has_changed
 
 
-cdef struct Passing:  # how an owner's share of holdings rises past that of another
+cdef struct Passing:  # whether two owners' shares of holdings are equal before, and after, one of them rises
     bint was_tied, will_tie
 
 
 cdef bint passes_other_jobs(LaneOrder self, Py_ssize_t owner, float low, float high) noexcept:
-    """Return whether the members are in another order if an owner's share of holdings is ``high`` than if it is ``low``."""
+    """Return whether the order of the members changes when an owner's share of holdings goes from ``low`` to ``high``."""
     cdef float used_share = self.shares.used_share(owner)
-    # Only an owner with the same share of usage can be passed. Its inflated share is in this range, which spares computing most.
+    # Only an owner with the same share of usage can be passed. This range of inflated shares rules out most others cheaply.
     cdef double inflated_min = (min(used_share, FLT_MAX) * (1.0 - FLT_EPSILON) - FLT_MIN) * self.shares.inflation
     cdef double inflated_max = (used_share * (1.0 + FLT_EPSILON) + FLT_MIN) * self.shares.inflation
     cdef const Account *account
@@ -245,7 +248,7 @@ cdef bint swaps_owners(LaneOrder self, Py_ssize_t owner, Py_ssize_t other, Passi
 
 
 cdef bint swaps_jobs(LaneOrder self, const Subtree *ours, const Subtree *theirs, Passing passing) noexcept:
-    """As ``swaps_owners``, for parts of two lanes. Only jobs of equal priority can swap, so both are split until each has one."""
+    """As ``swaps_owners``, for parts of two lanes. Only jobs of equal priority can swap, so each is split until it has one priority."""
     cdef uint64_t priority_difference = <uint32_t> (self.jobs.priority_J[ours.earliest] ^ self.jobs.priority_J[theirs.earliest])
     cdef const Subtree *wider = ours if ours.bit < theirs.bit else theirs
     cdef const Subtree *half
@@ -253,11 +256,12 @@ cdef bint swaps_jobs(LaneOrder self, const Subtree *ours, const Subtree *theirs,
     if agrees_up_to(wider, PRIORITY_WORD):
         if priority_difference:
             return False
-        # In a tie the arrivals decide. So if one ends, their earlier jobs were ahead already. If one begins, only those get ahead.
+        # While two shares are tied, the order is by arrival. So when a tie ends, only their jobs that arrived after one of ours overtake.
+        # When a tie begins, only those that arrived before one of ours do.
         if passing.was_tied:
             return theirs.latest > ours.earliest
         return theirs.earliest < ours.latest or not passing.will_tie
-    if priority_difference >> (<int> WORD_BITS - wider.bit % <int> WORD_BITS):  # in the bits that each side has in common
+    if priority_difference >> (<int> WORD_BITS - wider.bit % <int> WORD_BITS):  # they differ in the bits common to each side
         return False
     for side in range(2):
         half = self.at(wider.children[side])

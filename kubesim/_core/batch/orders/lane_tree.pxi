@@ -25,8 +25,9 @@ cdef enum:
     EXPONENT_BITS = 7
     FRACTION_BITS = 4
     CLASS_BITS = 7  # of each column
-    # With a class, the filter rules out the jobs of many owners at once. But each new share costs a step for each lane of its owner.
-    # So the owners that came first, who tend to have the most jobs, have one lane for all sizes.
+    # A *class* groups jobs of similar size across owners, so that the filter rules out the jobs of many owners at once. But an owner then
+    # has a lane per class, and a change of its share costs a step per lane. So the first owners, which tend to have the most jobs, have
+    # one lane for all sizes.
     CLASSLESS_OWNERS = 32  # shrinks to 1
 
 
@@ -43,7 +44,7 @@ cdef void write_code(LaneOrder self, Py_ssize_t job, uint64_t *code) noexcept:
     if self.partitions is None:
         return
     # The run time is left out: among jobs with similar requests, its minimum alone shows whether one is short enough.
-    # So is the last column, which is always 1.
+    # The last column is left out too, since it is always 1.
     cdef int column_count = self.job_filter.size_width - 1 - <int> POD_COUNT
     cdef int bit_count = min(<int> WORD_BITS // column_count, <int> EXPONENT_BITS + <int> FRACTION_BITS)
     code[<int> PARTITION_WORD] = partition_of(self.job_filter.resources, job)
@@ -68,7 +69,7 @@ cdef inline uint64_t z_order(const int64_t *amounts, int count, int bit_count) n
 cdef inline uint64_t logarithm_of(uint64_t amount) noexcept:
     """Return 64 plus the number of bits of a positive amount, followed by the bits after its leading one, as in a float.
 
-    So the first split of a column is between the jobs that need none of it and the others, as a full resource divides them.
+    Adding 64 sets the top bit. So a column first splits the jobs that need none of a resource from those that cannot start if it is full.
     """
     cdef int zero_count = leading_zeros(amount)
     cdef uint64_t fraction = amount << zero_count << 1
@@ -218,7 +219,7 @@ cdef int allocate_subtrees(LaneOrder self, Py_ssize_t job_count) except -1:
     return 0
 
 
-# ---- what a subtree knows of its members. Each ``update_`` goes up from a subtree that is no leaf, until one stays the same ------
+# ---- summaries of a subtree's members. Each ``update_`` walks up from an inner subtree, and stops at one that does not change ----
 
 cdef void show(LaneOrder self, Py_ssize_t job) noexcept:
     cdef Ranked item = as_ranked(self, job)
@@ -237,7 +238,7 @@ cdef void show(LaneOrder self, Py_ssize_t job) noexcept:
 
 
 cdef int hide(LaneOrder self, Py_ssize_t job) except -1:
-    """Keep a job from all searches until ``rewind``, even if it leaves and joins again."""
+    """Hide a job from all searches until ``rewind``, even if it leaves and joins again."""
     if self.is_hidden_J[job]:
         return 0
     push(self.hidden_jobs, job)
@@ -293,7 +294,7 @@ cdef void update_minima(LaneOrder self, Py_ssize_t index) noexcept:
 
 
 cdef inline void update_ends(LaneOrder self, Py_ssize_t index) noexcept:
-    """Keep ``earliest`` and ``latest``, which only the shares need."""
+    """Update ``earliest`` and ``latest``, which only the shares need."""
     cdef Subtree *subtree
     cdef int32_t earliest, latest
     while self.shares is not None and index and agrees_up_to(self.at(index), OWNER_WORD):

@@ -1,7 +1,7 @@
 # The keys by which the queues "drf" and "fairshare" order their jobs, and the bounds by which a search skips many owners at once.
 #
 # A subtree's *bound* is a key that none of its visible members precedes. It may be too low. When a key grows, because a job has started or
-# time has passed, nothing is done until a search comes by and tightens the bound. Only a key that falls is carried up to the root at once.
+# time has passed, nothing is done until a search visits it and tightens the bound. Only a key that falls is carried up to the root at once.
 from libc.float cimport FLT_EPSILON, FLT_MAX, FLT_MIN
 from libc.math cimport exp
 from libc.stdint cimport int32_t, int64_t
@@ -13,7 +13,7 @@ cdef struct Key:  # the higher priority goes first, and then the lower value of 
     int64_t priority
     double used_share  # in a bound, it is inflated (see shares.pyx)
     float held_share
-    int32_t job        # the index, which goes by arrival
+    int32_t job        # the index; jobs are numbered by arrival
 
 
 cdef inline bint key_precedes(const Key *first, const Key *second) noexcept nogil:
@@ -35,7 +35,7 @@ cdef inline double deflation_of(double inflation) noexcept:
 
 
 cdef inline void merge_bounds(Key *bound, const Key *other) noexcept:
-    """Make a bound hold for the jobs of another one too.
+    """Lower ``bound`` so that it holds for the jobs of ``other`` too.
 
     Two shares of usage may round to a tie, now or later. Unless that is ruled out, the last two fields are the lower of both bounds.
     """

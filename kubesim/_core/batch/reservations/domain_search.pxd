@@ -19,13 +19,13 @@ cdef class DomainSearch:
     cdef DomainRoom *room_D
     cdef int64_t start_ns       # the start that is being tried
     cdef int64_t length_ns
-    cdef int64_t total          # at least how many Pods fit from there in whole segments
+    cdef int64_t total          # an upper bound of the Pods that fit from that start in whole segments
 
     # After ``preview``:
     cdef UnitRequest previewed
     cdef int64_t preview_version  # the ``layout_version`` of the domains
     cdef int64_t reserved_ns      # the start of the reservation; ENDLESS if it takes no room
-    cdef int64_t *spare_D         # how many more of its Pods each domain could take then, or more
+    cdef int64_t *spare_D         # an upper bound of how many more of the reserved Pods each domain could take at that start
 
     cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns, int64_t before_ns) except -1
     cdef int reserve(self, const UnitRequest *request) except -1

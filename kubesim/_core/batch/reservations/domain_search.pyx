@@ -1,11 +1,12 @@
-"""Answer the questions that backfilling asks of a ``Timeline`` for a job with a topology, domain by domain in place of node by node.
+"""The searches that backfilling makes in a ``Timeline``, for a job with a topology. They go domain by domain instead of node by node.
 
 The references are the timeline's own ``earliest``, ``reserve`` and ``fits_around``. timeline.pyx and domains.pyx explain the terms.
 
 A domain's *future* is a track of how many Pods of one kind fit there at each time. It is read from the nodes only after one of them has
-changed. Its minimum over a run is an upper bound of the room, since each Pod must stay on one node. For example, one node of a rack is
-free until t=50 and another from t=50. The future is then 1 throughout, but no Pod can run from t=0 to t=100. So if a reservation begins in
-a domain after the start that is tried, its nodes must *confirm* the bound. With EASY, there is no other reservation.
+changed. Its minimum over a job's run time is only an upper *bound* of the room, since each Pod must stay on one node. For example, one node
+of a rack is free until t=50 and another from t=50. The future is then 1 throughout, but no Pod can run from t=0 to t=100. So if a
+reservation begins in a domain after the start that is being tried, the search *confirms* the bound by counting on each node. EASY never
+needs that, since it has no other reservation.
 
 In a future, ``last_ns`` is the start of the domain's last reservation, and ``pod_count`` is the bound. The array suffix D is for domains.
 """
@@ -36,7 +37,7 @@ cdef class DomainSearch:
         PyMem_Free(self.spare_D)
 
     cdef int64_t earliest(self, const UnitRequest *request, int64_t from_ns, int64_t length_ns, int64_t before_ns) except -1:
-        """As ``Timeline.earliest``, whose heap has domains here. The timeline's ``booked`` must be empty."""
+        """As ``Timeline.earliest``, but the heap holds domains instead of nodes. The timeline's ``booked`` must be empty."""
         cdef Item *heap = self.timeline.heap
         cdef Py_ssize_t domain, domain_count = self.domains.count_L[request.topology.label]
         self.resources.shortcuts.searched_domains += 1
@@ -83,7 +84,7 @@ cdef class DomainSearch:
         return 0
 
     cdef bint lacks_spare_room(self, const UnitRequest *request, int64_t length_ns) except -1:
-        """Return True only if a unit that starts now would delay the reservation of ``preview``, whichever nodes that gets.
+        """Return True only if a unit that starts now would delay the reservation of ``preview``, whichever nodes it is given.
 
         For example, a rack will have room for 18 of the reserved Pods, and 16 take it. If 8 of its nodes are free now, only 2 equal or
         larger Pods can stay there beyond that start.
@@ -121,7 +122,7 @@ cdef class DomainSearch:
 
 
 cdef inline bint is_no_smaller(DomainSearch self, const UnitRequest *request) noexcept:
-    """Return whether a request has the domains of the previewed one, and no more of its Pods fit anywhere."""
+    """Return whether a request has the same domains and allowed nodes as the previewed one, and its Pods are at least as large."""
     cdef const UnitRequest *previewed = &self.previewed
     if self.preview_version != self.domains.layout_version or request.topology.label != previewed.topology.label:
         return False
@@ -131,7 +132,7 @@ cdef inline bint is_no_smaller(DomainSearch self, const UnitRequest *request) no
 
 
 cdef Py_ssize_t choose_domains(DomainSearch self, const UnitRequest *request) noexcept:
-    """Do ``Domains.choose`` for the start that ``earliest`` has just found."""
+    """Call ``Domains.choose`` for the start that ``earliest`` has just found."""
     cdef Py_ssize_t domain
     clear_room(self.domains)
     for domain in range(self.domains.count_L[request.topology.label]):
@@ -177,7 +178,7 @@ cdef inline bint are_equal(DomainSearch self, Py_ssize_t row, Py_ssize_t other) 
 
 
 cdef inline int add_nodes(DomainSearch self, Track *future, Py_ssize_t row, int64_t node_count) except -1:
-    """Add how many Pods fit at each time on some nodes like one row to the future of their domain."""
+    """Add to a domain's future how many Pods fit at each time on ``node_count`` nodes that are equal to the one in ``row``."""
     cdef const Track *track = &self.timeline.tracks[row]
     cdef Py_ssize_t index, column, width = self.timeline.width
     cdef int64_t *free_C = &self.timeline.running_free_C[0]
@@ -196,7 +197,7 @@ cdef inline int add_nodes(DomainSearch self, Track *future, Py_ssize_t row, int6
 
 
 cdef inline int64_t update_bound(DomainSearch self, Py_ssize_t domain) noexcept:
-    """Set a domain's bound for the present start by its future. Return the next start from which it may hold another segment."""
+    """Compute a domain's bound for the present start from its future. Return the next start from which it may hold another segment."""
     cdef Track *future = &self.room_D[domain].future
     cdef int64_t until_ns = min(self.start_ns + self.length_ns - 1, future.last_ns)
     cdef int64_t count = 0
@@ -213,7 +214,7 @@ cdef inline int64_t update_bound(DomainSearch self, Py_ssize_t domain) noexcept:
 
 
 cdef inline int64_t set_bound(DomainSearch self, Track *future, int64_t bound, int64_t from_ns) noexcept:
-    """Return the first start from ``from_ns`` on from which the future allows another segment, or ENDLESS."""
+    """Store a bound and update ``total``. Return the first start, ``from_ns`` or later, that allows another segment, or ENDLESS."""
     cdef int64_t usable = in_segments(&self.unbounded.topology, bound)
     self.total += usable - in_segments(&self.unbounded.topology, future.pod_count)
     future.pod_count = bound
@@ -231,7 +232,7 @@ cdef inline int64_t set_bound(DomainSearch self, Track *future, int64_t bound, i
 
 
 cdef bint confirms_total(DomainSearch self, Py_ssize_t domain_count, int64_t pod_count) noexcept:
-    """Return whether so many Pods really fit from the present start. If so, each bound of a segment or more is then the domain's room."""
+    """Return whether so many Pods really fit from the present start. If so, each bound that holds a segment is now exact."""
     cdef Item *entry
     cdef Track *future
     cdef Py_ssize_t position

@@ -77,7 +77,7 @@ cdef inline int64_t next_unreserved_room(Timeline timeline, Py_ssize_t row, cons
 
 
 cdef inline int64_t next_room(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t length_ns) noexcept:
-    """Return a lower bound of the starts from a track's cursor on at which so many Pods fit, going by the amounts alone."""
+    """Return a lower bound of the next start at which so many Pods fit. It scans from the track's cursor, and compares only amounts."""
     cdef int64_t spare_R[4]
     cdef Py_ssize_t resource_count = timeline.resources.resource_count
     # With a constant count, the compiler keeps ``spare_R`` in registers.

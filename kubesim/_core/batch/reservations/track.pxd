@@ -9,7 +9,7 @@ from kubesim._core.replay.position cimport ENDLESS
 cdef struct Track:  # the expected changes of one node's free resources
     int64_t *changes    # sorted by time; each entry is a time, followed by the C amounts that become free then
     Py_ssize_t count, capacity  # the number of entries in ``changes``: used and allocated
-    Py_ssize_t last_index       # of the entry that was last added to; only a hint
+    Py_ssize_t last_index       # the entry that ``add_change`` last used; only a hint
     int64_t first_ns    # the start of its first reservation, or ENDLESS
     int64_t last_ns     # the start of its last reservation, or 0
     int64_t emptiness   # a cache for ``emptiness_of``; positive if it is out of date

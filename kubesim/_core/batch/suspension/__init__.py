@@ -1,1 +1,1 @@
-"""The strategy of a batch queue that suspends running jobs, and the indexes that spare its plan most nodes and jobs."""
+"""The strategy of a batch queue that suspends running jobs, and the indexes with which its plan skips most nodes and jobs."""

@@ -1,4 +1,4 @@
-"""Accept or refuse the upgrade of a request to a WebSocket. Watches and logs over WebSockets do not come here."""
+"""Accept or refuse the upgrade of a request to a WebSocket. Watches and logs over WebSockets are handled elsewhere."""
 
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -1,6 +1,6 @@
 """Decide whether the array loop covers a trace with the column ``topology``. _core/array_loop/segments.pxi places such jobs.
 
-The loop cannot say that a Pod waits for a domain. So it needs a batch queue that never gives up on a job, and thus creates no Pod
+The loop cannot report that a Pod waits for a domain. So it needs a batch queue that never gives up on a job, and thus creates no Pod
 that does not fit. The suffix of an array's name gives its dimensions: J jobs, N nodes; C the resources and the number of Pods.
 """
 

@@ -16,7 +16,7 @@ from kubesim.workload.traces.trace import PODS_MAX, Trace
 
 
 class NodeDomains:
-    """The domains at the latest ``refresh``. ``compiled`` has them for the queue's test of fit."""
+    """The domains at the latest ``refresh``. ``compiled`` holds them for the queue's test of whether a job fits."""
 
     def __init__(self, labels: list[str], trace: Trace, derived: DerivedArrays, table: NodeTable) -> None:
         self._labels = labels

@@ -36,8 +36,8 @@ class PriorityLevels:
         distance_up = self._priorities[above] - priority
         distance_down = priority - self._priorities[above - 1]
         gap = higher_level - lower_level
-        # Prefer a level that is as far from a neighbour's as the priority is, since each priority between the two then has a level left.
-        # In a gap that is too small for all its priorities, that may take at most a quarter. Otherwise, halve the gap.
+        # Prefer the level whose distance from a neighbour's level equals the distance between their priorities, since each priority between
+        # them then has a level left. If the gap is too small for all its priorities, use at most a quarter that way, or else halve it.
         has_room_for_all = distance_down + distance_up <= gap
         if has_room_for_all or distance_up <= gap // 4:
             return higher_level - distance_up

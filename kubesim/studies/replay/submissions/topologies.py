@@ -25,7 +25,7 @@ TOPOLOGY = "a topology"
 
 
 def with_features(features: frozenset[str], template: Template, is_endless: bool) -> frozenset[str]:
-    """Add the features of a job to those of the run so far. Raises ValueError if a topology then meets one that it cannot."""
+    """Add a job's features to those of the run so far. Raises ValueError if a topology is then combined with any other feature."""
     is_present = {TOPOLOGY: SEGMENT_LABEL in template.labels, "priorities": template.spec.get("priority"), "endless jobs": is_endless}
     features |= {name for name in is_present if is_present[name]}
     if TOPOLOGY in features and len(features) > 1:
@@ -34,7 +34,7 @@ def with_features(features: frozenset[str], template: Template, is_endless: bool
 
 
 def given_features(given: Trace) -> frozenset[str]:
-    """Do ``with_features`` for the jobs that a run begins with."""
+    """Apply ``with_features`` to the jobs that a run begins with."""
     features = frozenset[str]()
     has_endless_jobs = bool((given.duration_ns_J == NEVER).any())
     for template in np.unique(given.template_J):
@@ -56,7 +56,7 @@ def check_submitted(player: ArrayPlayer, columns: Mapping[str, Any], size: int, 
 
 
 def check_given(player: ArrayPlayer, given: Trace) -> None:
-    """Do ``check_submitted`` for the jobs that a run begins with."""
+    """Like ``check_submitted``, for the jobs that a run begins with."""
     if (topologies := JobTopologies.of(given)) is None:
         return
     check_topologies(given)
@@ -68,7 +68,7 @@ def check_given(player: ArrayPlayer, given: Trace) -> None:
 def _check_room(player: ArrayPlayer, template: Template, size: int, requests: Mapping[str, int]) -> None:
     topology = topology_of(template.labels, template.spec)
     mask = mask_of(template, player)
-    if topology is None or mask is None:  # the new loop will name the reason
+    if topology is None or mask is None:  # without a mask, building a new loop reports the reason
         return
     requests = {**requests, PODS: 1}
     allocatable_NR = np.column_stack([player.amounts.of_nodes(name).allocatable_N for name in requests])
