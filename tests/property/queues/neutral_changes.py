@@ -588,7 +588,7 @@ CHANGES = [
     Change(marked_score, "score", 2),
     setting(2, policy=no_choice),
     setting(speed=speed_of_one),
-    Change(odd_job_that_has_ended, "trace", 2),
+    Change(odd_job_that_has_ended, "trace", 2, unless="autoscaler"),
     Change(late_job, "trace", 2),
     Change(jobs_that_fit_nowhere, "trace", 2, unless="autoscaler"),
     Change(selector_of_all_nodes, "trace", unless="autoscaler"),

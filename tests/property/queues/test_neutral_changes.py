@@ -24,6 +24,10 @@ def test_a_change_without_effect_changes_no_run(seed):
     check_case(draw_case(seed))
 
 
+def test_a_rank_function_equals_the_built_in_order_with_an_interval_and_a_latency():
+    check_case(NeutralCase(draw_scene(976148047998), ("rank_function",), 976148047998))
+
+
 def test_every_option_has_an_entry():
     """If this fails for an option that you have added, give it a neutral value in ``CHANGES`` of neutral_changes.py."""
     options = {*signature(kubesim.replay).parameters, *ClusterSettings.__annotations__} - {"options"}
