@@ -569,13 +569,14 @@ def other_version(scene, rng):
     return None if has(scene, "priority") or not queue_of(scene) else given(scene, kubernetes_version="1.37")
 
 
-# An autoscaler sees every node and every pending Pod, groups the Pods by their selectors, and has pools that no change adapts.
-# With a latency, a filter that refuses a node lets a job start only once the scheduler has seen an end.
+# An autoscaler sees every node and every pending Pod, groups the Pods by their selectors, ignores those of a priority below -10, and has
+# pools that no change adapts. With a latency, a write shares its delivery with the next ones, and a filter that refuses a node lets a job
+# start only once the scheduler has seen an end.
 CHANGES = [
     Change(early_fault, "faults", 3),
     Change(late_fault, "faults", 2),
     Change(nested_faults, "faults", 2),
-    Change(faults_of_a_useless_node, "faults", 2, unless="autoscaler"),
+    Change(faults_of_a_useless_node, "faults", 2, unless="autoscaler watch_latency"),
     Change(useless_nodes, "nodes", unless="autoscaler"),
     Change(cordoned_node, "nodes faults", unless="autoscaler"),
     Change(autoscaler_at_its_limit, "autoscaler pools autoscaler_options", 0.5, unless="autoscaler"),
@@ -593,7 +594,7 @@ CHANGES = [
     Change(jobs_that_fit_nowhere, "trace", 2, unless="autoscaler"),
     Change(selector_of_all_nodes, "trace", unless="autoscaler"),
     Change(topology_of_one_domain, "trace", 3, unless="autoscaler"),
-    Change(other_priorities, "trace"),
+    Change(other_priorities, "trace", unless="autoscaler"),
     Change(other_owners, "trace BatchQueue.weights"),
     Change(exact_limits, "trace"),
     Change(ample_resource, "trace nodes", unless="autoscaler"),
