@@ -23,3 +23,7 @@ def test_a_flag_with_an_effect_is_found(monkeypatch):
     cases = (FlagCase(draw_case(seed).scene, ("planted",)) for seed in range(500))
     with pytest.raises(Difference, match="planted"):
         list(map(check_case, cases))
+
+
+def test_conservative_with_a_latency_equals_the_plain_search():
+    check_case(draw_case(350362593086))
