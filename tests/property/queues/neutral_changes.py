@@ -296,9 +296,12 @@ ODD_JOBS = (
 
 
 def odd_job_that_has_ended(scene, rng):
-    """With seeded ties, the job would draw other numbers."""
+    """With seeded ties, the job would draw other numbers. Without a batch queue, it must not stay; see ``jobs_that_fit_nowhere``."""
     first, *others = scene.jobs
-    return scene._replace(jobs=[first | rng.choice(ODD_JOBS), *others]) if has_first_ties(scene) else None
+    odd = first | rng.choice(ODD_JOBS)
+    if not has_first_ties(scene) or not (queue_of(scene) or kubesim.replay([odd], scene.nodes).jobs["ended"] != [None]):
+        return None
+    return scene._replace(jobs=[odd, *others])
 
 
 def late_job(scene, rng):
@@ -585,7 +588,7 @@ CHANGES = [
     Change(idle_extender, "scheduler_config extender_transport", RARE),
     Change(filter_of_an_ended_job, "scheduler_plugins"),
     Change(refused_node, "nodes scheduler_plugins", unless="autoscaler watch_latency"),
-    Change(filter_for_selector, "scheduler_plugins", 4),
+    Change(filter_for_selector, "scheduler_plugins", 4, unless="autoscaler"),
     Change(marked_score, "score", 2),
     setting(2, policy=no_choice),
     setting(speed=speed_of_one),
