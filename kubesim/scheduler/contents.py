@@ -1,7 +1,7 @@
 """The base class of ``SchedulingEngine``: it stores nodes, Pods and other objects. The subclass adds the scheduling decisions."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
+from typing import Any
 
 import numpy as np
 
@@ -34,9 +34,6 @@ from kubesim.scheduler.state import (
 from kubesim.scheduler.state.malformed import SHAPE_ERRORS, MalformedObject
 from kubesim.types import Labels, Object
 
-if TYPE_CHECKING:
-    from kubesim.scheduler.trial import Trial
-
 _EMPTY: Object = {}
 PENDING = "it has no spec.nodeName, so it takes no room; to choose a node, call schedule"
 PLACED = "it is on that node already, so it is not nominated"
@@ -64,7 +61,7 @@ class EngineState:
         self.gangs = Gangs()  # the groups of Pods that must be scheduled together
         self.core = EngineCore(self.cache, self.gangs)  # for compiled callers
         self.frameworks: dict[str, Framework] = {}  # by scheduler name
-        self.open_trials: list[Trial] = []  # the innermost is last
+        self.open_trials: list[Any] = []  # of ``Trial``, whose module needs the subclass; the innermost is last
         self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
         self._intern: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
         self._copy_pod: Callable[[Object], Object] = PodCopier(self._intern) if copies_input else self._intern

@@ -346,7 +346,7 @@ def test_the_routes_say_that_a_stuck_job_has_cost_a_queue_its_index():
     service = {"arrival": 0, "duration": None, "cpu": 12}
     stuck = {"arrival": 1, "duration": 5, "cpu": 5, "instances": 96, "gang": True}
     routes = kubesim.replay([service, stuck], MANY_NODES, queue=kubesim.BatchQueue(suspend=True)).scheduler_routes
-    assert (routes.queue_search, routes.queue_search_reason) == ("plain", "a job that the queue has stopped waiting for")
+    assert (routes.queue_search, routes.queue_search_reason) == ("plain", "a job for which endless jobs leave no room")
 
 
 def test_the_routes_of_a_replay_without_a_batch_queue_do_not_mention_one():

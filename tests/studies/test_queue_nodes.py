@@ -5,6 +5,7 @@ import pytest
 import kubesim
 from kubesim import BatchQueue
 from kubesim.scheduler.queries import FilterQueries
+from tests.studies.modes import general_loop
 
 pytestmark = pytest.mark.slow
 
@@ -91,7 +92,8 @@ def test_a_failure_makes_the_queue_filter_only_the_failed_node(monkeypatch):
 
     monkeypatch.setattr(FilterQueries, "allowed_when_empty", counted)
     outage = [{"fault": "fail-node", "node": "n1", "at": "1s", "duration": "2h"}]
-    results = kubesim.replay([job(100, 30, instances=20, gang=True)], machines(20), queue="backfill", faults=outage)
+    with general_loop():  # the array loop has its own masks, and calls no filter
+        results = kubesim.replay([job(100, 30, instances=20, gang=True)], machines(20), queue="backfill", faults=outage)
     assert results.jobs["started"][0] > 7200
     assert row_counts[0] == 20
     assert set(row_counts[1:]) == {1}
