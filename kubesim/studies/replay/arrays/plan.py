@@ -219,7 +219,7 @@ def replace_mask(plan: Plan, number: int, mask: Mask) -> None:
 
 
 def replace_reasons(plan: Plan, number: int, reasons: list[str]) -> None:
-    """Say anew why a mask lacks the other nodes."""
+    """Update the reasons why a mask lacks the other nodes."""
     assert isinstance(plan.cause_of, _WaitReasons)
     plan.cause_of.mask_reasons_M[number] = reasons
 
