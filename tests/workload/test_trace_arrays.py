@@ -189,6 +189,13 @@ def test_a_float32_is_read_as_its_text():
         np.testing.assert_array_equal(as_printed(singles), singles.astype(str).astype(float))
 
 
+@pytest.mark.parametrize("form", [dict, lambda columns: pd.DataFrame(columns).to_dict("records")])
+def test_a_late_job_does_not_round_the_times_of_earlier_ones(form):
+    arrivals = np.array([0, 1.000000007, 20_000_000.123456789, 200_000_000.1])
+    trace = read_trace(form({"arrival": arrivals, "duration": np.ones(4), "cpu": np.ones(4)}))
+    assert trace.arrival_ns_J.tolist() == [0, 1_000_000_007, 20_000_000_123_456_800, 200_000_000_100_000_000]
+
+
 @pytest.mark.parametrize("form", [dict, pd.DataFrame, read_trace])
 def test_episodes_with_other_priorities_and_selectors_have_the_results_of_fresh_replays(form):
     rng = np.random.default_rng(1)

@@ -126,20 +126,19 @@ cdef class ColumnReader:
         For example, 1,700,000,000.1 seconds have 19 digits in nanoseconds. If a float holds 15, fractions are rounded to 10,000 ns.
         """
         cdef Py_ssize_t job
-        cdef double largest = 0
-        for job in range(count):
-            largest = max(largest, given_J[job])
-        cdef int digit_count = digits_of(<int64_t> largest) + digits_of(unit_ns) - 1
-        cdef int64_t whole
-        cdef int64_t step_ns = 1
-        for _ in range(digit_count - self.float_digits):
-            step_ns *= 10
-        cdef double steps_per_unit = <double> unit_ns / step_ns
+        cdef int64_t whole, step_ns
+        cdef int64_t exact_bound = 1  # a smaller value keeps each nanosecond
+        for _ in range(self.float_digits + 1 - digits_of(unit_ns)):
+            exact_bound *= 10
         for job in range(count):
             whole = <int64_t> given_J[job]
             time_ns_J[job] = whole * unit_ns
-            if whole != given_J[job]:
-                time_ns_J[job] += <int64_t> rint((given_J[job] - whole) * steps_per_unit) * step_ns
+            if whole == given_J[job]:
+                continue
+            step_ns = 1
+            while whole >= exact_bound * step_ns:
+                step_ns *= 10
+            time_ns_J[job] += <int64_t> rint((given_J[job] - whole) * (<double> unit_ns / step_ns)) * step_ns
 
     cdef void convert_amounts(self, const double *given_J, int64_t unit, int64_t *amount_J, Py_ssize_t count) noexcept:
         """As ``values.rounded_up``: round up, unless an amount differs from a whole number only by floating-point noise."""

@@ -174,7 +174,7 @@ def _durations(frame: Frame, arrival_J: Any) -> Any:
         end_J = values.times_ns(frame, "end")
         span_J = end_J - np.where(start_J == MISSING, arrival_J, start_J)
         if frame.as_floats("end") is not None:
-            # Each column of floats is rounded by the size of its largest value, so an end may come out just before an equal start.
+            # A float is rounded, so an end may come out just before an equal start that has another form or unit.
             noise_ns = max(end_J.max(), start_J.max(), arrival_J.max()) // 10 ** (values.FLOAT_DIGITS - 1)
             span_J = np.where((-noise_ns <= span_J) & (span_J < 0), 0, span_J)
         uses_span_J = (duration_J == MISSING) & (end_J != MISSING)

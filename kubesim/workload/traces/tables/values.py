@@ -47,11 +47,16 @@ def _filled(values: Any, default: float = 0) -> Any:
 
 
 def to_nanoseconds(values: Any, unit_ns: int) -> Any:
-    """Convert to nanoseconds as exact decimal arithmetic would, by rounding away the digits beyond a float's precision."""
+    """Convert to nanoseconds as exact decimal arithmetic would, by rounding away each value's digits beyond a float's precision."""
     whole = np.floor(values)
-    digit_count = len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1  # of the largest value, in nanoseconds
-    step = 10 ** max(digit_count - FLOAT_DIGITS, 0)  # the fractional parts are rounded to a multiple of this many nanoseconds
-    return whole.astype(np.int64) * unit_ns + np.rint((values - whole) * (unit_ns / step)).astype(np.int64) * step
+    fractions = values - whole
+    step: Any = 1  # a fraction is rounded to a multiple of this many nanoseconds
+    bound = 10 ** (FLOAT_DIGITS + 1 - len(str(unit_ns)))  # from this value on, the step is ten times as long
+    largest = values.max(initial=0) if fractions.any() else 0
+    while bound <= largest:
+        step = np.where(values >= bound, 10 * step, step)
+        bound *= 10
+    return whole.astype(np.int64) * unit_ns + np.rint(fractions * (unit_ns / step)).astype(np.int64) * step
 
 
 def seconds(frame: Frame, field: str) -> Any:
