@@ -87,6 +87,22 @@ def test_a_job_fits_although_reserve_refuses_the_first_node():
     assert kubesim.replay([JOB] * 2, nodes(2), queue="fifo", scheduler_plugins=[NotFirst]).jobs["started"] == [0, 0]
 
 
+@pytest.mark.parametrize("queue", ["kubernetes", "fifo", "conservative"])
+def test_a_gang_that_reserve_has_refused_draws_other_ties_in_its_next_attempt(queue):
+    class NotFirst(ScalarPlugin):
+        name = "NotFirst"
+
+        def reserve(self, pod, row):
+            return None if row else REFUSAL
+
+        def unreserve(self, pod, row):
+            pass
+
+    gang = {"arrival": 0, "duration": 10, "cpu": 2, "instances": 2, "gang": True}
+    results = kubesim.replay([gang], 4, queue=queue, seed=4, scheduler_plugins=[NotFirst], until=1000)
+    assert results.jobs["started"] == [pytest.approx(330, abs=0.1)]  # the first retry of all unschedulable Pods
+
+
 class RefusesSecondPod(PrefersLast):
     def reserve(self, pod, row):
         return REFUSAL if len(self.table.pods[row]) > 1 else None

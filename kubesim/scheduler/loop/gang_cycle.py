@@ -45,6 +45,7 @@ class GangTrial:
 
     Attributes:
         fits_now: Whether enough Pods fit without preemption.
+        has_failed_reserve: Whether Reserve has refused a member's node. Other ties may then let the gang fit.
         placements: For each member that fits, its node and the victims to preempt there. Empty if fewer than ``missing`` fit.
     """
 
@@ -52,6 +53,7 @@ class GangTrial:
         self._engine, self._members, self._missing, self._preempts_as_group = engine, members, missing, preempts_as_group
         self.placements: dict[QueuedPod, Candidate] = {}
         self._rejections: dict[QueuedPod, ScheduleResult] = {}
+        self.has_failed_reserve = False
         self._try_members()
         self.fits_now = bool(self.placements) and not any(placement.victims for placement in self.placements.values())
         if preempts_as_group and not self.fits_now and self._may_preempt():
@@ -144,4 +146,5 @@ class GangTrial:
         if refusal is None:
             self.placements[queued] = placement
         else:
+            self.has_failed_reserve = True
             self._rejections[queued] = refusal_result(pod, *refusal)

@@ -441,7 +441,7 @@ class SchedulingLoop:
             return GangTrial(self.engine, members, required_count, self.preempts_as_group)
         with self.engine.trial() as choices:
             trial = GangTrial(self.engine, members, required_count, self.preempts_as_group)
-            if trial.placements:
+            if trial.placements or trial.has_failed_reserve:
                 choices.keep()
         return trial
 
