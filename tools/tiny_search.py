@@ -37,6 +37,7 @@ SHRINKING_HANG_CPU_SECONDS = 1  # shrinking meets a hang dozens of times
 PROGRESS_CASES = 10_000  # replays between two lines of progress
 CLUSTER_COST = 20  # a tiny cluster takes as long as so many replays
 CLUSTER_PATIENCE = 3  # multiplies the CPU time after which a cluster counts as hanging
+LATE_EVENT_PATIENCE = 6  # likewise for a run of 12 days, in which the scheduler retries a refused Pod every 5 minutes, as upstream does
 SHOWN_SEEDS = 6  # of each kind of failure
 DETAILS_MAX = 1500  # characters
 KIND_TEXT_MAX = 100  # the characters of an error's message that tell its kind
@@ -207,7 +208,7 @@ def neutral_changes() -> Subject:
     from tests.property.queues import neutral_cases
 
     tiny_replays()  # imports what these replays need before the first fork
-    return Subject(neutral_cases.draw_case, neutral_cases.check_case, neutral_cases.smaller_cases)
+    return Subject(neutral_cases.draw_case, neutral_cases.check_case, neutral_cases.smaller_cases, patience=LATE_EVENT_PATIENCE)
 
 
 def cautious_flags() -> Subject:

@@ -118,10 +118,11 @@ class DryRun(ExitStack):
             return any(map(self.place_next, self.feasible().nonzero()[0].tolist()))
         return self.place_rest()
 
-    def is_refused(self) -> bool:
+    def is_refused(self, ignored_rows: Sequence[int]) -> bool:
         """After a failure, return whether anything besides ``AMOUNT_FILTERS`` and nominated Pods has kept the next Pod off a node."""
         filters = self._engine.filters
-        allowed_N = self._engine.node_table().named_N(None)
+        named_N = self._engine.node_table().named_N(None)
+        allowed_N = named_N & ~np.isin(np.arange(len(named_N)), ignored_rows)
         if self._limits is not None:
             allowed_N = allowed_N & self._allowed_N(self._limits)
         if filters.feasible_N(self.next_info, allowed_N, asks_extenders=False).any():  # so it was an extender, or Reserve

@@ -68,7 +68,9 @@ class GangTopology(Plugin):
             self._limits = outer_limits
 
     def concerns(self, pod: PodInfo) -> bool:
-        return SEGMENT_LABEL in pod.labels and topology_of(pod.labels, pod.facts.spec) is not None
+        """A single domain rules out no node. The gang then gets the same attempts, and draws the same ties, as without a topology."""
+        topology = topology_of(pod.labels, pod.facts.spec) if SEGMENT_LABEL in pod.labels else None
+        return topology is not None and bool(self._domains_of(topology.label).any())
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if self.concerns(pod) else None

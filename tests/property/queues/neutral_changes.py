@@ -379,9 +379,9 @@ def after_ended_jobs(scene, rng):
 
 
 def cancelled_after_the_end(scene, rng):
-    """A job that ends in the instant of its cancellation is not cancelled. A column of floats has nanoseconds only below ``LATE``."""
+    """A job that ends in the instant of its cancellation is not cancelled."""
     ends = {row["name"]: row["completion"] for row in kubesim.replay(scene.jobs, scene.nodes, **scene.options).jobs if row["running"]}
-    late = {name: round(end + rng.choice([0, 0.5, LATE / 2]), 9) for name, end in ends.items() if end is not None}
+    late = {name: round(end + rng.choice([0, 0.5, LATE]), 9) for name, end in ends.items() if end is not None}
     return with_cells(scene, lambda job: {"cancel_after": late.get(job["name"])})
 
 
@@ -456,8 +456,8 @@ def fractions_of_a_machine(scene, rng):
 
 
 def late_end(scene, rng):
-    """Endless jobs would take turns until then. The scheduler would retry a gang that a plugin refuses until then too, which is slow."""
-    return None if sets(scene, "until") or sets(scene, "scheduler_plugins") else given(scene, until=f"{LATE}s")
+    """Endless jobs would take turns until then."""
+    return None if sets(scene, "until") else given(scene, until=f"{LATE}s")
 
 
 def rare_checkpoints(scene, rng):
@@ -587,7 +587,7 @@ CHANGES = [
     Change(idle_plugin, "scheduler_plugins", 4),
     Change(idle_extender, "scheduler_config extender_transport", RARE),
     Change(filter_of_an_ended_job, "scheduler_plugins"),
-    Change(refused_node, "nodes scheduler_plugins", unless="autoscaler watch_latency"),
+    Change(refused_node, "nodes scheduler_plugins", unless="autoscaler"),
     Change(filter_for_selector, "scheduler_plugins", 4, unless="autoscaler"),
     Change(marked_score, "score", 2),
     setting(2, policy=no_choice),

@@ -14,7 +14,7 @@ import kubesim
 from kubesim import BatchQueue
 from kubesim.cluster.options import ClusterSettings
 from tests.property.queues.neutral_cases import CHANGES_BY_NAME, NeutralCase, check_case, draw_case
-from tests.property.queues.neutral_changes import CHANGES, Change, fault, with_items
+from tests.property.queues.neutral_changes import CHANGES, Change, fault, given, with_items
 from tests.property.queues.scenes import QUIET_UNTIL, Difference, draw_scene, queue_of
 from tests.property.seeded import for_seeds
 
@@ -24,8 +24,21 @@ def test_a_change_without_effect_changes_no_run(seed):
     check_case(draw_case(seed))
 
 
-def test_a_rank_function_equals_the_built_in_order_with_an_interval_and_a_latency():
-    check_case(NeutralCase(draw_scene(976148047998), ("rank_function",), 976148047998))
+@pytest.mark.parametrize(
+    ("seed", "name"),
+    [
+        pytest.param(976148047998, "rank_function", id="a rank function, with an interval and a latency"),
+        pytest.param(422015556874, "exact_limits", id="a time limit that begins after a latency"),
+        pytest.param(422015556827, "topology_of_one_domain", id="a gang that fits nowhere, with seeded ties"),
+    ],
+)
+def test_a_rare_scene(seed, name):
+    check_case(NeutralCase(draw_scene(seed), (name,), seed))
+
+
+def test_a_refused_node_does_not_count_while_the_scheduler_has_yet_to_see_an_end():
+    scene = given(draw_scene(364061051), watch_latency="1s")
+    check_case(NeutralCase(scene, ("refused_node",), seed=0))
 
 
 def test_every_option_has_an_entry():

@@ -99,8 +99,10 @@ cdef class ConservativeStrategy(InOrderStrategy):
         cdef int64_t now_ns = trace_time(self.forecast)
         self.needs_round = True
         self.started_unit = -1
-        if self.timeline.end_ns_P[pod] > now_ns:
-            self.kept.gains.add(Gain(self.resources.row_P[pod], now_ns, self.timeline.end_ns_P[pod]))
+        # The last pass has expected an overdue Pod to end a nanosecond later. That is still to come if the pass was in this instant.
+        cdef int64_t expected_ns = max(self.timeline.end_ns_P[pod], self.timeline.now_ns + 1)
+        if expected_ns > now_ns:
+            self.kept.gains.add(Gain(self.resources.row_P[pod], now_ns, expected_ns))
         return self.timeline.remove_pod(pod)
 
     cdef int begin(self, int64_t now_ns) except -1:

@@ -208,11 +208,13 @@ cdef int expect_release(Forecast self, Py_ssize_t pod, int64_t end_ns) except -1
 
 
 cdef inline int follow_speed(Forecast self, Py_ssize_t pod) except -1:
-    """Update the expected end of a Pod that has a node, if it works and has no time limit."""
+    """Update the expected end of a Pod that has a node, if it works. A time limit also counts from the beginning of the work."""
     cdef Py_ssize_t unit = unit_of(self.jobs, pod)
-    if self.jobs.limit_ns_J[self.jobs.job_P[pod]] >= 0 or not self.jobs.progress.is_working(unit):
+    if not self.jobs.progress.is_working(unit):
         return 0
-    cdef int64_t end_ns = rounded_up(self, trace_time(self) + self.jobs.progress.time_left_ns(unit))
+    cdef int64_t counted_ns = self.jobs.progress.running_ns(unit) - self.jobs.progress.unit_P[unit].lost_ns
+    cdef int64_t limit_left_ns = self.jobs.limit_ns_J[self.jobs.job_P[pod]] - counted_ns
+    cdef int64_t end_ns = rounded_up(self, trace_time(self) + max(self.jobs.progress.time_left_ns(unit), limit_left_ns))
     cdef int64_t old_ns = self.timeline.end_ns_P[pod]
     if end_ns == old_ns:
         return 0

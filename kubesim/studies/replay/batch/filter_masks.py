@@ -76,6 +76,11 @@ class FilterMasks:
         removed_SN = [self._removed_nodes(info, allowed_N) for info in self._samples.get(job, ())]
         return np.flatnonzero(np.all(removed_SN, axis=0) if removed_SN else [])
 
+    def rows_outside_mask(self, unit: int) -> list[int]:
+        """Return the nodes on which the queue does not count for a unit whose mask is narrowed; [] for any other unit."""
+        allowed_N = self._narrowed.get(self._job_of(unit), b"")
+        return [row for row, is_allowed in enumerate(allowed_N) if not is_allowed]
+
     def shut_out(self, unit: int) -> bool:
         """Note that a unit is given up as too large. Return whether the filters may be the reason."""
         is_narrowed = self._job_of(unit) in self._narrowed

@@ -22,7 +22,8 @@ class Timing(NamedTuple):
     latency_ns: int = 0  # until the scheduler sees a write
     cycle_ns: int = 0  # the duration of one scheduling cycle
     interval_ns: int = 0  # the time between passes over the queue; 0 means a pass at each arrival and completion
-    reorders_each_pass: bool = False  # the sort keys or the expected ends can change as time passes, so each pass may differ
+    reorders_each_pass: bool = False  # the sort keys can change as time passes
+    moves_ends: bool = False  # a job's expected end moves when its work begins, which no event tells the queue
 
 
 class Rounds:
