@@ -30,8 +30,8 @@ from kubesim.workload.node_sources import make_nodes
 from kubesim.workload.pools import describes_pools, read_pools
 from kubesim.workload.traces.arrays import has_simple_pods
 from kubesim.workload.traces.consistency import checked_copy
-from kubesim.workload.traces.csv_rows import TableError
-from kubesim.workload.traces.reading import read_arrays, read_trace
+from kubesim.workload.traces.csv_rows import TableError, Warn
+from kubesim.workload.traces.reading import CodedWarn, read_arrays, read_trace
 from kubesim.workload.traces.topologies import may_have_topology
 from kubesim.workload.traces.trace import Trace
 
@@ -194,7 +194,7 @@ def _is_plain(trace: Trace) -> bool:
     return 0 < trace.job_count == trace.pod_count and trace.requests_PR.item(trace.requests_PR.argmax()) < AMOUNT_MAX
 
 
-def _read_trace(source: Any, nodes: Any, **options: Any) -> Trace:
+def _read_trace(source: Any, nodes: Any, warn: Warn, **options: Any) -> Trace:
     """Call ``read_trace`` for a trace that is to run on ``nodes``. Raises ValueError."""
     built: list[Object] = []
 
@@ -206,7 +206,7 @@ def _read_trace(source: Any, nodes: Any, **options: Any) -> Trace:
 
     target = nodes if nodes is None or isinstance(nodes, int) else built_nodes
     try:
-        return read_trace(source, target=target, **options)
+        return read_trace(source, warn=CodedWarn(warn), target=target, **options)
     except TableError as error:
         if error.suggested_options and nodes is None:  # the next attempt could fail for lack of nodes
             raise error.with_option("--machine size=fit") from None

@@ -33,7 +33,7 @@ What happens to an untidy table, such as one from a spreadsheet:
 import re
 import warnings
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -59,6 +59,22 @@ from kubesim.workload.traces.trace import Trace
 
 PIECE_ROWS = 1 << 15
 NON_TABLE_FORMATS = (FORMATS["azure-packing"], FORMATS["batsim"], philly)  # SQLite or JSON
+
+
+@dataclass(frozen=True)
+class CodedWarn:
+    """As the ``warn`` of ``read_trace``, passes on each message with its code. Any other function gets a plain ``str``."""
+
+    warn: Warn
+
+    def __call__(self, message: str) -> object:
+        """Pass on the message as it is."""
+        return self.warn(message)
+
+
+def _with_plain_strings(warn: Warn) -> Warn:
+    # A user may serialize the messages, and YAML refuses a subclass of ``str``.
+    return warn if isinstance(warn, CodedWarn) else lambda message: warn(str(message))
 
 
 @long_call
@@ -110,6 +126,7 @@ def read_trace(
         >>> read_trace([{"at": 0, "ms": 500, "cpu": 1, "instances": 3}], columns={"arrival": "at", "duration": "ms:ms"})
         <Trace: 1 jobs, 3 Pods, 0 nodes>
     """
+    warn = _with_plain_strings(warn)
     check_load(load)
     load = float(load)
     if warm_start not in (False, True) or (warm_start and window is None):
