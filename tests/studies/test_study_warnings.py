@@ -5,7 +5,7 @@ import pickle
 import pytest
 import yaml
 
-from kubesim import BatchQueue, InputWarning, SteppedReplay, compare, read_trace, replay
+from kubesim import Allocator, BatchQueue, InputWarning, SteppedReplay, compare, read_trace, replay
 from kubesim.scheduler import ScalarPlugin
 from kubesim.testing import builders
 
@@ -46,6 +46,14 @@ def test_a_replay_names_a_job_that_never_runs(cells, text):
 def test_a_job_that_only_waits_for_its_nodes_gets_no_warning():
     results = replay([job(cpu=64, node_selector="pool=large")] * 2, NODES, until="50s")
     assert results.jobs["state"] == ["Running", "Pending"]
+
+
+def test_a_job_that_the_allocator_rejects_is_only_noted():
+    def reject_late(decision):
+        return ["reject" if name == "late" else 1 for name in decision.jobs.name]
+
+    results = replay([job(cpu=4), job(name="late")], 1, queue=Allocator(reject_late))
+    assert "job late was rejected by the allocator" in results.warnings[0]
 
 
 def test_a_comparison_issues_the_warnings_of_its_runs_once():

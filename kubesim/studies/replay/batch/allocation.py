@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from kubesim._core.batch.allocating import AllocatingStrategy
 from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim._core.batch.strategy import FitTest
-from kubesim.errors import PluginError
+from kubesim.errors import PluginError, QuietText
 from kubesim.interruptions import raise_if_interruption
 from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND
@@ -223,8 +223,8 @@ class Allocations:
     def warnings(self) -> Iterator[str]:
         """Yield a warning about rejected jobs, and one if the replay has ended while jobs waited for the allocator."""
         player = self._player
-        if player.rejected:
-            yield player.warning_of(player.rejected, "was rejected by the allocator")
+        if player.rejected:  # only a note, since the user has asked for it
+            yield QuietText(player.warning_of(player.rejected, "was rejected by the allocator"))
         if player.kernel.is_idle and len(waiting := self._state.waiting.index):
             rounds = f" in a further {duration(player.idle_ns / SECOND)}, which the results leave out" if player.idle_ns else ""
             yield player.warning_of(waiting.tolist(), "did not end, because the allocator gave it no nodes", details=rounds)
