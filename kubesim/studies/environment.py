@@ -138,9 +138,9 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
             workload = replay._run.workload if self.__draw is None else replay._runs.read(_drawn(self.__draw, self.np_random))
             jobs = None if self.__episode_jobs is None else self.__draw_slice(_job_count(workload), int(self.__episode_jobs))
             replay._change(replay._reset, workload, seed, jobs)
-            if not replay._decision_run().has_ended:
+            if not replay._kubesim_decision_run().has_ended:
                 self.__follow_replay()
-                self.replay._warnings.give(skipped_warnings)
+                self.replay._kubesim_warnings.give(skipped_warnings)
                 return jobs
             skipped_warnings += replay._read("results").warnings
         problem = "the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until"
@@ -164,11 +164,11 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         return self._kubesim_episode
 
     def __warn_of_input(self) -> None:
-        texts = list(self.replay._decision_run().prepared.input_warnings())
+        texts = list(self.replay._kubesim_decision_run().prepared.input_warnings())
         if self.__shows_all_resources and (hidden := self._kubesim_choice.hidden_resources(self.replay._run.player.trace)):
             advice = f"pass resources={[*self.resources, *hidden]} to SchedulingEnv"
             texts.append(f"observations do not show {', '.join(hidden)}, which the first trace did not request; {advice}")
-        self.replay._warnings.give(texts)
+        self.replay._kubesim_warnings.give(texts)
 
     def reset(self, *, seed: SupportsIndex | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
         """Start an episode. The seed decides its jobs (``info["jobs"]``) and the scheduler's ties.
@@ -200,11 +200,11 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
 
     def _kubesim_finish(self) -> dict[str, Any]:
         """Give the warnings of an episode that has ended, and return what its last info has in addition."""
-        run = self.replay._decision_run().prepared
+        run = self.replay._kubesim_decision_run().prepared
         player = self.replay._run.player
         may_results_warn = self.__lacks_results or not player.is_played_whole
         if not self.__reports_metrics and not may_results_warn:
-            self.replay._warnings.give(run.play_warnings())
+            self.replay._kubesim_warnings.give(run.play_warnings())
             return {}
         self.__lacks_results = False
         results = self.replay.results()

@@ -8,11 +8,12 @@ import pytest
 from hypothesis import settings
 from hypothesis.stateful import rule, run_state_machine_as_test
 
+from kubesim import Cluster, SchedulingEngine, SteppedReplay
 from kubesim.kubelet.models.default import DefaultModel
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.studies.environment import SchedulingEnv
-from kubesim.testing import ClusterMachine, QuorumMachine
+from kubesim.testing import ClusterMachine, QuorumMachine, builders
 
 
 def attributes_used_by(cls):
@@ -50,6 +51,51 @@ def test_a_machine_leaves_the_helpers_of_its_subclass_alone(base):
 
     run_state_machine_as_test(Helped, settings=settings(max_examples=3, stateful_step_count=5, deadline=None, database=None))
     assert set(calls) == {"act", "check"}
+
+
+def test_a_cluster_leaves_the_helpers_of_its_subclass_alone():
+    class Started(Cluster):
+        _is_copy = True
+
+        def _start(self):
+            return self.apply(builders.pod("web"))
+
+    cluster = Started(nodes=1)
+    cluster._start()
+    assert cluster.run_until_converged().get("Pod", "web")["status"]["phase"] == "Running"
+    with pytest.raises(TypeError, match="config"):
+        Started(config=cluster.config, nodes=2)
+
+
+def test_an_engine_leaves_the_helpers_of_its_subclass_alone():
+    bound = []
+
+    class Notes(ScalarPlugin):
+        name = "Notes"
+
+        def post_bind(self, *arguments):
+            bound.append("plugin")
+
+    class Helped(SchedulingEngine):
+        def _post_bind(self):
+            bound.append("subclass")
+
+    engine = Helped(scheduler_plugins=[Notes])
+    engine.add_node(builders.node())
+    engine.schedule(builders.pod())
+    assert bound == ["plugin"]
+
+
+def test_a_stepped_replay_leaves_the_attributes_of_its_subclass_alone():
+    class Helped(SteppedReplay):
+        def __init__(self, *arguments):
+            super().__init__(*arguments)
+            self._warnings = []
+
+    stepped = Helped([{"arrival": 0, "duration": 60, "cpu": 1}], 1)
+    stepped.reset()
+    assert stepped.step(0) is None
+    assert stepped.results().jobs["state"] == ["Completed"]
 
 
 def test_the_printed_steps_of_a_failure_can_be_pasted():

@@ -98,19 +98,19 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
         if decisions is not None and decisions not in DECISION_KINDS:
             raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(DECISION_KINDS)}, or None")
         settings = plain_numbers({"nodes": nodes, **options})
-        self._takes_jobs = decisions is None
-        self._warnings = FirstWarnings()
+        self.__takes_jobs = decisions is None
+        self._kubesim_warnings = FirstWarnings()
         if decisions is None:
             named_owners = check_options(settings)
             self._runs = RunFactory(settings)
-            self._hold(OpenRun(LoopFactory(self._runs, self._workload_of(trace), named_owners), seed))
-            self._warn_of_input()
+            self._hold(OpenRun(LoopFactory(self._runs, self.__workload_of(trace), named_owners), seed))
+            self.__warn_of_input()
             return
         if _is_empty(trace):
             raise ValueError("the trace has no jobs; to submit them during the run, pass decisions=None")
         _complete_queue(settings, decisions)
         self._runs = RunFactory(settings)
-        workload = self._workload_of(trace)
+        workload = self.__workload_of(trace)
         config = self._runs.setup(workload).config
         queue = config.queue if isinstance(config, ReplayConfig) else None
         if decisions in (JOB, BOTH) and (not isinstance(queue, BatchQueue) or queue.suspend):
@@ -120,10 +120,10 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
     def __repr__(self) -> str:
         return f"<SteppedReplay of {self._run.pod_count:,} Pods at {self.time:g} s>"
 
-    def _workload_of(self, trace: Trace | Source) -> Workload:
-        return self._runs.without_trace() if self._takes_jobs and _is_empty(trace) else self._runs.read(trace)
+    def __workload_of(self, trace: Trace | Source) -> Workload:
+        return self._runs.without_trace() if self.__takes_jobs and _is_empty(trace) else self._runs.read(trace)
 
-    def _decision_run(self, needed: str = "decisions") -> DecisionRun:
+    def _kubesim_decision_run(self, needed: str = "decisions") -> DecisionRun:
         run = self._run
         if isinstance(run, OpenRun):
             raise RuntimeError(f"a replay with decisions=None has no {needed}; call advance, job, free or results")
@@ -151,17 +151,17 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
     @property
     def whole_trace(self) -> Trace:
         """The complete trace, even if ``reset`` has selected a slice of its jobs. A change to it applies from the next ``reset``."""
-        return self._decision_run("whole_trace").whole_trace()
+        return self._kubesim_decision_run("whole_trace").whole_trace()
 
     @property
     def wait_seconds(self) -> float:
         """The sum of the waits of the Pods that were bound since ``reset``."""
-        return self._decision_run("wait_seconds").waits.bound_seconds
+        return self._kubesim_decision_run("wait_seconds").waits.bound_seconds
 
     @property
     def total_wait_seconds(self) -> float:
         """Like ``wait_seconds``, but including the Pods that still wait. Without node decisions, a gang counts as one Pod."""
-        return self._decision_run("total_wait_seconds").waits.total_seconds
+        return self._kubesim_decision_run("total_wait_seconds").waits.total_seconds
 
     @property
     def truncated(self) -> bool:
@@ -179,7 +179,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
     @property
     def table(self) -> NodeTable:
         """The scheduler's arrays of node resources, with one row per node. They are valid until the next ``reset``."""
-        run = self._decision_run("table")
+        run = self._kubesim_decision_run("table")
         if isinstance(run.player, ArrayPlayer):
             self._change(run.move_to_general_loop, run.player)
         run.note_shown_table()
@@ -187,7 +187,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
 
     def free(self, resource: str) -> Any:
         """Return what each node has free of a resource, as ``Decision.free`` does. This needs ``decisions=None``."""
-        if not self._takes_jobs:
+        if not self.__takes_jobs:
             raise RuntimeError("only a replay with decisions=None has free")
         return self._read("free", resource)
 
@@ -208,14 +208,14 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
             ValueError: For bad input. The current run can go on.
             RuntimeError: The replay is running: the call comes from one of your functions, such as a score, or from a second thread.
         """
-        self._change(self._reset, self._run.workload if trace is None else self._workload_of(trace), seed, jobs)
-        self._warn_of_input()
+        self._change(self._reset, self._run.workload if trace is None else self.__workload_of(trace), seed, jobs)
+        self.__warn_of_input()
         return self._run.decision  # type: ignore[return-value]
 
-    def _warn_of_input(self) -> None:
+    def __warn_of_input(self) -> None:
         if texts := self._run.workload.warnings:
             # A queue's function or the caller may still read an unknown column, so that warning waits for the results.
-            self._warnings.give(each for each in texts if not (self._runs.has_queue and isinstance(each, UnknownColumns)))
+            self._kubesim_warnings.give(each for each in texts if not (self._runs.has_queue and isinstance(each, UnknownColumns)))
 
     def _reset(self, workload: Workload, seed: SupportsIndex | None, jobs: slice | None) -> None:
         previous: Any = self._run
@@ -240,7 +240,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
     def results(self) -> Results:
         """Return the results of the run so far. Of all runs' warnings with the same cause, only the first is issued."""
         results: Results = self._read("results")
-        self._warnings.give(results._coded_warnings)
+        self._kubesim_warnings.give(results._coded_warnings)
         return results
 
 
