@@ -24,7 +24,7 @@ from kubesim.controllers.volume import CLASSES, VOLUMES
 from kubesim.controllers.volume.topology import also_by_standard_zone, driver_zone_labels_of
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import format_duration
+from kubesim.kernel.time import EPOCH_NS, format_duration
 from kubesim.scheduler.state import CLASS_RESOURCE_PREFIX
 from kubesim.types import Object
 from kubesim.workload.nodes import HOSTNAME
@@ -101,7 +101,8 @@ class Autoscaler(AutoscalerBase, ABC):
 
         The stream depends only on the seed, ``purpose`` and the time, so computing an explanation does not change later decisions.
         """
-        return Stream(self.kernel.seed, f"{self.name}/{purpose}/{self.kernel.now_ns}")
+        time_ns = self.kernel.now_ns - self.kernel.start_ns + EPOCH_NS  # on the default clock, so that ``start_time`` changes no draw
+        return Stream(self.kernel.seed, f"{self.name}/{purpose}/{time_ns}")
 
     # ---- implemented by each autoscaler --------------------------------------------------------------------------------------
 
