@@ -73,8 +73,8 @@ class FaultsInThread:
         """
         return self.read({"kind": kind, **fields})[0]
 
-    def read(self, document: Any) -> list[Fault]:
-        """Add the faults of a parsed ``--api-faults`` file. Raises ValueError if it is invalid."""
+    def read(self, document: Any) -> list[Any]:
+        """Add the faults of a parsed ``--api-faults`` file, and return what ``add`` would for each. Raises ValueError if it is invalid."""
         return self._served.call(self._control.add_faults, document)
 
     def random(self, rate: float = 0.1, **fields: Any) -> list[Fault]:
