@@ -30,6 +30,8 @@ def test_a_change_without_effect_changes_no_run(seed):
         pytest.param(976148047998, "rank_function", id="a rank function, with an interval and a latency"),
         pytest.param(422015556874, "exact_limits", id="a time limit that begins after a latency"),
         pytest.param(422015556827, "topology_of_one_domain", id="a gang that fits nowhere, with seeded ties"),
+        pytest.param(228225985306, "set_start_time", id="the random choices of an autoscaler"),
+        pytest.param(228225986248, "late_fault", id="a refused borrower that starts ahead of its own reservation"),
     ],
 )
 def test_a_rare_scene(seed, name):

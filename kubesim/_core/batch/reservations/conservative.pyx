@@ -157,6 +157,8 @@ cdef class ConservativeStrategy(InOrderStrategy):
             verdict = self.take_turn(reservation)
             if verdict != NOWHERE:
                 self.kept.remove(self.cursor)
+                if unit == self.forecast.trial_unit:  # the traversal for borrowers has started it
+                    self.forecast.trial_start_ns = ENDLESS
                 self.started_unit = unit if self.phase != OVER else -1
                 self.phase = IN_CHOICE if self.phase == TRYING_CHOICE else self.phase
                 return start_action(unit, verdict)

@@ -125,8 +125,10 @@ cdef class Forecast:
         return self.quotas.leaves_bookings(self.jobs.job_P[unit], self.timeline.now_ns, length_of(self, unit))
 
     cdef bint needs_joint_trial(self, Py_ssize_t unit) noexcept:
-        """Return whether a unit would still run at the start of a reservation that only a trial can check."""
-        return self.trial_start_ns != ENDLESS and self.timeline.now_ns + length_of(self, unit) > self.trial_start_ns
+        """Return whether a unit would still run at the start of another's reservation that only a trial can check."""
+        if self.trial_start_ns == ENDLESS or unit == self.trial_unit:
+            return False
+        return self.timeline.now_ns + length_of(self, unit) > self.trial_start_ns
 
     cdef bint passes_joint_trial(self, Py_ssize_t unit, limits) except -1:
         """Return whether the scheduler can place a unit now, and ``trial_unit`` later. Narrow ``limits`` to the nodes that it used."""
