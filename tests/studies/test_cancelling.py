@@ -235,3 +235,18 @@ def test_a_run_with_an_endless_job_ends_with_the_last_cancellation(replay):
     """A cluster's Pod garbage collector must not wait for its next round, since the cancelled Pod is gone."""
     jobs = [{"arrival": 0, "duration": None, "cpu": 8}, {"arrival": 1, "duration": 50, "cpu": 8, "cancel_after": 4}]
     assert replay(jobs).metrics["duration_seconds"] == 5
+
+
+def test_submit_warns_of_a_unix_time_as_a_trace_does():
+    jobs = [job(0, 10, cancel_after=each) for each in (60, 1_800_000_000, 1_800_000_000, math.nan)]
+    run = SteppedReplay([], POOL, decisions=None)
+    for each in jobs:
+        run.submit(**each)
+    with pytest.raises(ValueError, match="cpu"):
+        run.submit(cancel_after=1_800_000_000, cpu=-1)
+    while run.advance():
+        pass
+    with pytest.warns(UserWarning, match="over 10 years"):
+        (expected,) = kubesim.replay(jobs, POOL).warnings
+    assert run.results().warnings == [f"<submitted>:2: {expected.partition(': ')[2]}"]
+    assert run.trace.cancel_after_ns_J.tolist() == [60e9, -1, -1, -1]

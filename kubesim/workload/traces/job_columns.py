@@ -31,6 +31,7 @@ SIZE_MIN = "size_min"  # the field for ``Splitting.size_min_J``, in the formats 
 BASE_UNITS = {"cpu": "m", "memory": "b", "gpu": ""}  # millicores, bytes and GPUs
 _NEGATIVE = re.compile(r"-[\d.]*[1-9]")  # the start of a number below zero, such as "-0.5" but not "-0"
 BAD_SHARE_MAX = 0.05  # the largest fraction of the rows that may be left out for any one reason
+LATE_CANCELLATION = "cancel_after, a time since the job's arrival, is over 10 years and so means never"
 
 
 class JobColumns(NamedTuple):
@@ -196,7 +197,7 @@ def _cancellations(frame: Frame) -> Any:
     """Return how long after its arrival each job is cancelled, in ns, or NEVER."""
     after_J = values.times_ns(frame, "cancel_after")
     frame.require("cancel_after", (after_J == MISSING) | (after_J >= 0), "a time since the job's arrival, of 0 or more")
-    frame.warn_about_rows(after_J > SPAN_NS_MAX, "cancel_after, a time since the job's arrival, is over 10 years and so means never")
+    frame.warn_about_rows(after_J > SPAN_NS_MAX, LATE_CANCELLATION)
     return np.where((after_J == MISSING) | (after_J > SPAN_NS_MAX), NEVER, after_J)
 
 

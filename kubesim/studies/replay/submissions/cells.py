@@ -4,7 +4,7 @@ The reader of tables takes half a millisecond for a row. So plain numbers and na
 """
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
 from typing import Any, NamedTuple
@@ -20,7 +20,7 @@ from kubesim.workload.traces import rows
 from kubesim.workload.traces.builder import requests_by_resource
 from kubesim.workload.traces.cells import integer
 from kubesim.workload.traces.csv_rows import Row, TableError
-from kubesim.workload.traces.job_columns import GPU_MILLI, with_share
+from kubesim.workload.traces.job_columns import GPU_MILLI, LATE_CANCELLATION, with_share
 from kubesim.workload.traces.reading import read_trace
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX, to_nanoseconds
 from kubesim.workload.traces.trace import NEVER, Template, Trace
@@ -28,6 +28,7 @@ from kubesim.workload.traces.trace import NEVER, Template, Trace
 KIND_COLUMNS = ("gpu", "gpu_model", "gang", "priority", "labels", "node_selector", "namespace", "topology")
 COLUMNS = ("arrival", "duration", "cpu", "memory", "instances", "time_limit", "cancel_after", "owner", "name", *KIND_COLUMNS)
 SPAN_COLUMNS = ("duration", "time_limit", "cancel_after")
+TOO_LATE = NEVER - 1  # a ``cancel_after`` that a table takes as never, with a warning
 CELLS_CACHED = 4096  # shrinks to 1
 PLAIN_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}[0-9]")  # the reader would leave such a name or owner as it is
 
@@ -41,7 +42,7 @@ class Kind(NamedTuple):
 
 
 def read_number(column: str, value: object) -> int:
-    """Return a time in nanoseconds, an amount, or a number of instances."""
+    """Return a time in nanoseconds, an amount, a number of instances, or TOO_LATE."""
     if isinstance(value, np.timedelta64) and column in SPAN_COLUMNS:
         value = value / np.timedelta64(1, "s")
     if isinstance(value, float) and column in SPAN_COLUMNS and 1 <= value < SPAN_NS_MAX / SECOND:
@@ -54,7 +55,10 @@ def read_number(column: str, value: object) -> int:
 
 @lru_cache(CELLS_CACHED, typed=True)
 def _cached_number(column: str, value: object) -> int:
-    row = _read_row({column: value})
+    warnings: list[str] = []
+    row = _read_row({column: value}, warnings.append)
+    if any(LATE_CANCELLATION in warning for warning in warnings):
+        return TOO_LATE
     if column == "cancel_after":
         return NEVER if row.cancel_after_ns_J is None else int(row.cancel_after_ns_J[0])
     arrays = {"duration": row.duration_ns_J, "time_limit": row.time_limit_ns_J, "instances": row.size_J}
@@ -131,11 +135,11 @@ def _is_resource_column(name: str) -> bool:
     return "/" in name and is_resource_name(name) and name in _read_row({name: 1}).resources
 
 
-def _read_row(columns: Mapping[str, Any]) -> Trace:
+def _read_row(columns: Mapping[str, Any], warn: Callable[[str], object] = lambda text: None) -> Trace:
     # A float32 counts as the number that it prints as.
     cells = {name: float(str(value)) if isinstance(value, np.float32) else plain_number(value) for name, value in columns.items()}
     try:
-        row = read_trace([{"arrival": 0, "duration": 1, "cpu": 1} | cells], warn=lambda text: None)
+        row = read_trace([{"arrival": 0, "duration": 1, "cpu": 1} | cells], warn=warn)
     except TableError as error:  # its location and its advice apply only to a table
         raise ValueError(f"{error.column}: {error.problem}" if error.column else error.problem) from None
     if row.requests_PR.max() >= AMOUNT_MAX:
