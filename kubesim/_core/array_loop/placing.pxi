@@ -105,17 +105,6 @@ cdef class Placer:
     cdef inline bint has_topology(self, Py_ssize_t pod) noexcept nogil:
         return self.domains is not None and topology_of(self.domains, self.view.job_of(pod)).domain_N != NULL
 
-    cdef inline bint filter_among(self, const Shape *shape, const uint64_t *among_B) except -1 nogil:
-        """Score a Pod, and set the chooser's ``rows_B`` to those of some rows on which it fits. Return whether there are any."""
-        cdef Py_ssize_t block
-        cdef uint64_t any_rows = 0
-        cdef uint64_t *rows_B = self.chooser.rows_B
-        self.chooser.filter(shape, is_scored=True)
-        for block in range(self.nodes.block_count):
-            rows_B[block] &= among_B[block]
-            any_rows |= rows_B[block]
-        return any_rows != 0
-
     cdef bint place_on_trial(self, Shape *shape, Py_ssize_t first_pod, Py_ssize_t size, limits) except -1:
         """As ``place``, but within ``limits`` unless they are None. A trial that is undone affects no later choice."""
         cdef ChoiceState saved
@@ -185,7 +174,7 @@ cdef class Placer:
         if domain_B == NULL:
             self.chooser.filter(shape, is_scored=True)  # sets ``rows_B`` to the rows that fit, and scores them
         else:
-            self.filter_among(shape, domain_B)
+            self.chooser.filter_among(shape, domain_B)
         for block in range(self.nodes.block_count):
             self.allowed_B[block] = self.chooser.rows_B[block] & self.open_B[block]
         cdef Py_ssize_t allowed_count = self.nodes.kernels.count_rows(self.allowed_B, self.nodes.block_count)

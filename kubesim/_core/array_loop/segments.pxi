@@ -18,8 +18,9 @@ cdef bint place_segments(Placer placer, Shape *shape, Py_ssize_t first_pod, Py_s
         number = placer.domains.chosen[position]
         position += 1
         select_domain(placer, &topology, number)
+        row = NO_ROW
         for _ in range(placer.domains.items[number].pod_count):
-            row = row_in_domain(placer, shape, has_limits)
+            row = row_in_domain(placer, shape, has_limits, last_row=row)
             require(row != NO_ROW, "a domain has less room than was counted")
             placer.add(row, shape)
     return True
@@ -56,8 +57,13 @@ cdef void select_domain(Placer placer, const Topology *topology, Py_ssize_t numb
             add_row(placer.domain_B, row)
 
 
-cdef Py_ssize_t row_in_domain(Placer placer, const Shape *shape, bint has_limits) except -2 nogil:
-    """Return the row that a Pod gets in ``domain_B``, or NO_ROW."""
+cdef Py_ssize_t row_in_domain(Placer placer, const Shape *shape, bint has_limits, Py_ssize_t last_row) except -2 nogil:
+    """Return the row that a Pod gets in ``domain_B``, or NO_ROW. ``last_row`` is that of the Pod before it in this domain, or NO_ROW."""
+    cdef Py_ssize_t row
     if has_limits:
         return placer.choose_within_limits(shape, placer.domain_B)
-    return placer.chooser.best_row(draws=True) if placer.filter_among(shape, placer.domain_B) else NO_ROW
+    if last_row != NO_ROW and not placer.nodes.fits(last_row, shape):  # as when each Pod takes a whole node; no other score has changed
+        row = placer.chooser.other_best_row(last_row)
+        if row != NO_ROW:
+            return row
+    return placer.chooser.best_row(draws=True) if placer.chooser.filter_among(shape, placer.domain_B) else NO_ROW
