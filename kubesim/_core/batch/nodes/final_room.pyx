@@ -74,14 +74,17 @@ cdef class FinalRoom:
         return self.quota is None or self.quota.admits(job, self.quota.borrowing)
 
     cdef bint will_fit(self, Py_ssize_t unit) except -1:
-        """Return whether the endless Pods leave a unit its quota, and room on the present nodes."""
-        cdef UnitRequest lower = self.resources.minimum_request(unit)
-        return self.admits(self.resources.jobs.job_P[unit]) and holds(self.resources, self.room_NC(), unit, &lower)
+        """Return whether the endless Pods leave a queued unit its quota, and room on the present nodes."""
+        if not self.admits(self.resources.jobs.job_P[unit]):
+            return False
+        # A unit that is too large for the empty nodes has left the queue on arrival.
+        cdef bint is_as_on_arrival = not self.pods and self.lacks_nodes_for is None and self.resources.narrowed is None
+        return is_as_on_arrival or has_room(self, unit)
 
     cdef bint leaves_chance(self, Py_ssize_t unit) except -1:
-        """As ``will_fit``, but the unit also gets the room of its victims."""
+        """As ``will_fit``, but for any unit, and it also gets the room of its victims."""
         cdef NodeResources resources = self.resources
-        if self.will_fit(unit):
+        if self.admits(resources.jobs.job_P[unit]) and has_room(self, unit):
             return True
         cdef set victims = victims_of(self, resources.jobs.job_P[unit])
         if not victims:
@@ -111,6 +114,11 @@ cdef class FinalRoom:
             return False
         self.kept_out.add(unit)
         return True
+
+
+cdef bint has_room(FinalRoom self, Py_ssize_t unit) except -1:
+    cdef UnitRequest lower = self.resources.minimum_request(unit)
+    return holds(self.resources, self.room_NC(), unit, &lower)
 
 
 cdef int count_pod(FinalRoom self, Py_ssize_t pod, int change) except -1:
