@@ -23,7 +23,7 @@ cdef class EasyReservation:
         self.forecast = forecast
         self.unit = -1
         self.start_ns = ENDLESS
-        if forecast.domain_search is not None:
+        if forecast.domain_search is not None and not forecast.fit.checks:  # a check reads all booked nodes
             (<object> forecast.timeline).skip_full_nodes()
 
     cdef int clear(self) except -1:

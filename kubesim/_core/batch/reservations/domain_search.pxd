@@ -24,6 +24,7 @@ cdef class DomainSearch:
     # After ``preview``:
     cdef UnitRequest previewed
     cdef int64_t preview_version  # the ``layout_version`` of the domains
+    cdef int64_t preview_change_count  # the sum of their versions
     cdef int64_t reserved_ns      # the start of the reservation; ENDLESS if it takes no room
     cdef int64_t *spare_D         # an upper bound of how many more of the reserved Pods each domain could take at that start
 

@@ -71,6 +71,12 @@ cdef class DomainSearch:
     cdef int preview(self, const UnitRequest *request, int64_t length_ns) except -1:
         """Find the start and the domains of the only reservation of a pass, without booking its nodes."""
         cdef Py_ssize_t domain
+        cdef int64_t change_count = 0
+        for domain in range(self.domains.count):
+            change_count += self.domains.version_LD[request.topology.label, domain]
+        if length_ns and change_count == self.preview_change_count and is_previewed(self, request):  # as after most arrivals
+            return 0
+        self.preview_change_count = change_count
         self.previewed = request[0]
         self.preview_version = self.domains.layout_version
         self.reserved_ns = self.earliest(request, self.timeline.now_ns + 1, length_ns, ENDLESS) if length_ns else ENDLESS
@@ -119,6 +125,13 @@ cdef class DomainSearch:
             if total >= request.count:
                 return True
         return False
+
+
+cdef inline bint is_previewed(DomainSearch self, const UnitRequest *request) noexcept:
+    """Return whether the last preview has found a start for the same unit, and that is still to come."""
+    if self.preview_version != self.domains.layout_version or not self.timeline.now_ns < self.reserved_ns < ENDLESS:
+        return False
+    return request.amounts == self.previewed.amounts and request.count == self.previewed.count
 
 
 cdef inline bint is_no_smaller(DomainSearch self, const UnitRequest *request) noexcept:
@@ -254,11 +267,16 @@ cdef bint confirms_total(DomainSearch self, Py_ssize_t domain_count, int64_t pod
 cdef int64_t count_on_nodes(DomainSearch self, Py_ssize_t domain) noexcept:
     """As ``update_bound``, but exactly. This sets the ``pod_count`` of each node."""
     cdef RowList nodes = rows_in(self.domains, &self.unbounded.topology, domain)
-    cdef Py_ssize_t row
+    cdef Track *tracks = self.timeline.tracks
+    cdef Py_ssize_t row, counted_row = -1
     cdef int64_t room = 0
     cdef int64_t retry_ns = ENDLESS
     for row in nodes.rows[: nodes.count]:
-        if self.unbounded.allowed_N[row]:
+        if not self.unbounded.allowed_N[row]:
+            continue
+        if counted_row < 0 or tracks[row].last_ns != tracks[counted_row].last_ns or not are_equal(self, row, counted_row):
             retry_ns = min(retry_ns, self.timeline.count_from(row, &self.unbounded, self.start_ns, self.length_ns))
-            room += self.timeline.tracks[row].pod_count
+            counted_row = row
+        tracks[row].pod_count = tracks[counted_row].pod_count
+        room += tracks[row].pod_count
     return set_bound(self, &self.room_D[domain].future, room, from_ns=retry_ns)

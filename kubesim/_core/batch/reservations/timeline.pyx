@@ -100,7 +100,7 @@ cdef class Timeline:
             self.tracks[row].emptiness = OUT_OF_DATE
 
     def skip_full_nodes(self):
-        """Leave a track as it is if its node is booked, but can take no Pod now. That is right only if no booking outlasts its pass."""
+        """Leave out the bookings of nodes that can take no Pod now. That is right only if no booking outlasts its pass."""
         self.least_R = np.array([amount_P.min() for amount_P in np.asarray(self.resources.request_PR).T])
 
     def ends(self):
@@ -291,6 +291,8 @@ cdef class Timeline:
 
     cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t start_ns, int64_t length_ns) except -1:
         """Reserve the resources of ``pod_count`` requested Pods on one node."""
+        if is_skipped(self, row):
+            return 0
         cdef int64_t end_ns = min(start_ns + length_ns, ENDLESS)
         if self.booked_count == self.booked.shape[0]:
             self.booked = np.concatenate([self.booked, self.booked])
@@ -299,8 +301,6 @@ cdef class Timeline:
         booking[0] = Booking(row, start_ns, end_ns)
         fill_amounts(self, booking, request, pod_count)
         self.first_ns = min(self.first_ns, start_ns)
-        if self.least_R is not None and is_full(self, row):
-            booking.end_ns = start_ns
         return change_booking(self, booking, sign=1)
 
     cdef void keep_booked(self) noexcept:
@@ -323,8 +323,11 @@ cdef inline void note_lasting_change(Timeline timeline, Py_ssize_t row) noexcept
         note_node_change(timeline.resources.domains, row)
 
 
-cdef inline bint is_full(Timeline timeline, Py_ssize_t row) noexcept:
+cdef inline bint is_skipped(Timeline timeline, Py_ssize_t row) noexcept:
+    """See ``skip_full_nodes``. The first booking is always made, since it shows that there is a reservation."""
     cdef Py_ssize_t resource
+    if timeline.least_R is None or not timeline.booked_count:
+        return False
     for resource in range(timeline.resources.resource_count):
         if timeline.least_R[resource] > max(timeline.resources.free_NC[row, resource], 0):
             return True

@@ -108,15 +108,16 @@ cdef class TimelineSearch(NodeIndex):
         """
         cdef Timeline timeline = self.timeline
         cdef Py_ssize_t index, row
-        cdef int64_t count, until_ns = timeline.now_ns + length_ns
+        cdef int64_t count, fitting_count, until_ns = timeline.now_ns + length_ns
         cdef int verdict = ANYWHERE
         # There may be fewer nodes than bookings. And for a unit that never ends, the timeline counts with ``upper`` on every node.
         if timeline.booked_count > lower.partition.row_count or until_ns > ENDLESS:
             return timeline.fits_around(lower, upper, length_ns, limit_N)
         for index in range(timeline.booked_count):
             row = (<Booking *> &timeline.booked[index, 0]).row
-            count = timeline.count_around(row, lower, upper, until_ns)
-            if not lower.allowed_N[row] or count == self.resources.count_on_node(&self.resources.free_NC[row, 0], lower):
+            fitting_count = self.resources.count_on_node(&self.resources.free_NC[row, 0], lower) if lower.allowed_N[row] else 0
+            count = timeline.count_around(row, lower, upper, until_ns) if fitting_count else 0
+            if count == fitting_count:
                 continue
             if verdict == ANYWHERE:
                 verdict = WITHIN_LIMITS
