@@ -16,10 +16,12 @@ import tempfile
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 from time import monotonic, sleep
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, cast
 from urllib.parse import urlsplit
 
 from kubesim._base.extras import needs, require
@@ -45,6 +47,7 @@ with needs("server"):
 T = TypeVar("T")
 START_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 10.0
+CLOSED = "the server is closed; use it inside its with block"
 CLIENT_WAIT_SECONDS = 20.0  # the real time for which ``wait_for`` waits for clients by default
 
 
@@ -154,16 +157,29 @@ class Embedded:
         """Call a function in the server's thread and return what it returns."""
         if self._blocks_server():
             return function(*arguments, **options)
+        if not self.is_running:
+            raise RuntimeError(CLOSED)
+        # A task and its futures would cost more than most reads.
+        outcomes: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
+        self._loop.call_soon_threadsafe(self._run_call, partial(function, *arguments, **options), outcomes.put)
+        result, error = outcomes.get()
+        if error is not None:
+            raise error
+        self._check_operators()
+        return cast(T, result)
 
-        async def run_in_loop() -> T:
-            result = function(*arguments, **options)
+    def _run_call(self, function: Callable[[], Any], report: Callable[[Any], None]) -> None:
+        """Run a function, and report its result and its exception after the callbacks that it has scheduled."""
+        try:
+            result = function()
             if self._has_controllers:  # run their due events now, so that the caller gets their errors
                 kernel = self._process.driver.kernel
                 kernel.run_due(kernel.now_ns)
             self._process.driver.wake()
-            return result
-
-        return self.wait(run_in_loop())
+        except BaseException as error:
+            self._loop.call_soon(report, (None, error))
+        else:
+            self._loop.call_soon(report, (result, None))
 
     def _blocks_server(self) -> bool:
         """Whether the server's loop is blocked until the caller returns, so that a function must run directly."""
@@ -191,7 +207,7 @@ class Embedded:
         """Run a coroutine in the server's loop and return what it returns."""
         if not self.is_running:
             coroutine.close()
-            raise RuntimeError("the server is closed; use it inside its with block")
+            raise RuntimeError(CLOSED)
         result = asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
         self._check_operators()
         return result
