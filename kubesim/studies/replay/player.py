@@ -15,7 +15,7 @@ gang), ``interrupt`` (end a Pod early) and ``done`` (whether every job has ended
   that is called from time to time, for example to draw a bar.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -290,6 +290,10 @@ class Player(JobFeed):
         for info in reversed(self.engine.pods_at(row).values()):
             if (pod := self.pod_of(info)) is not None:
                 yield pod, info
+
+    def residents(self, rows: Iterable[int]) -> list[PodInfo]:
+        """Return the Pods of the trace that the scheduler has on some nodes. After a latency, that includes some that have ended."""
+        return [info for row in rows for info in reversed(self.engine.pods_at(row).values()) if self.is_trace_pod(info)]
 
     def gpus_of(self, pod: int, row: int) -> tuple[int, ...]:
         """Return the indices of the GPUs of the Pod that was bound last."""

@@ -32,6 +32,7 @@ def test_a_change_without_effect_changes_no_run(seed):
         pytest.param(422015556827, "topology_of_one_domain", id="a gang that fits nowhere, with seeded ties"),
         pytest.param(228225985306, "set_start_time", id="the random choices of an autoscaler"),
         pytest.param(228225986248, "late_fault", id="a refused borrower that starts ahead of its own reservation"),
+        pytest.param(228225988808, "topology_of_one_domain", id="a filter that still counts a suspended Pod"),
     ],
 )
 def test_a_rare_scene(seed, name):

@@ -174,7 +174,7 @@ class FilterMasks:
     def _removed_nodes(self, info: PodInfo, mask_N: Bools) -> Bools:
         """Return the nodes of a mask that the filters reject both now and without the Pods of the trace."""
         rows = self._filters.rejected_by_users(info, np.flatnonzero(mask_N))
-        residents = [resident for row in rows.tolist() for _, resident in self._player.infos_on(row)]
+        residents = self._player.residents(rows.tolist())
         if residents:
             with self._player.engine.trial() as trial:
                 for resident in residents:
