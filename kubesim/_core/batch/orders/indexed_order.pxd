@@ -3,6 +3,7 @@
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
+from kubesim._core.batch.bit_set cimport BitSet
 from kubesim._core.batch.nodes.partitions cimport Partitions
 from kubesim._core.batch.orders.order cimport Order
 
@@ -36,8 +37,9 @@ cdef class IndexedOrder(Order):
     cdef uint8_t *is_taken_J
     cdef int32_t *taken         # the jobs that ``take`` has returned since the last ``rewind``
     cdef Py_ssize_t taken_count
-    # The job that was taken last, if it is not hidden yet, or -1. The next search hides it, which saves the work if ``rewind`` comes first.
-    cdef Py_ssize_t unhidden
+    # How many of those are hidden in the tree. Only a search with a filter hides the others, and ``rewind`` often comes first.
+    cdef Py_ssize_t hidden_count
+    cdef BitSet untaken         # the positions of the other members
     cdef int32_t best_position  # the lowest position of a passing job that the current search has found
     cdef int group_shift
 

@@ -18,6 +18,7 @@ cimport cython
 from cpython.mem cimport PyMem_Free
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t
 
+from kubesim._core.batch.bit_set cimport allocate_bits, next_member, set_member
 from kubesim._core.batch.memory cimport zeroed
 from kubesim._core.batch.nodes.node_resources cimport partition_of
 from kubesim._core.batch.orders.job_filter cimport PASSES, SEVERAL, TOO_LARGE, JobFilter, passes_all
@@ -58,7 +59,7 @@ cdef class IndexedOrder(Order):
         self.is_member_J = np.zeros(count, np.uint8)
         self.is_taken_J = <uint8_t *> zeroed(count)
         self.taken = <int32_t *> zeroed(count * sizeof(int32_t))
-        self.unhidden = -1
+        allocate_bits(&self.untaken, count)
         self.slots = <Slot *> zeroed(count * sizeof(Slot))
         self.slot_J = <int32_t *> zeroed(count * sizeof(int32_t))
         self.job_by_position = <int32_t *> zeroed(count * sizeof(int32_t))
@@ -79,12 +80,14 @@ cdef class IndexedOrder(Order):
         PyMem_Free(self.job_by_position)
         PyMem_Free(self.is_taken_J)
         PyMem_Free(self.taken)
+        PyMem_Free(self.untaken.words)
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         if not is_member and not self.is_member_J[job]:
             return 0
         self.member_count += <int> is_member - <int> self.is_member_J[job]
         self.is_member_J[job] = is_member
+        set_member(&self.untaken, self.position_J[job], is_member and not self.is_taken_J[job])
         if self.job_filter.width and is_member and self.job_filter.quota is None:  # only a demand for quota can grow
             lower_minima(self, job)
         elif self.job_filter.width:
@@ -97,24 +100,24 @@ cdef class IndexedOrder(Order):
 
     cdef int rewind(self) except -1:
         cdef Py_ssize_t job
-        self.unhidden = -1
+        self.hidden_count = 0
         while self.taken_count:
             self.taken_count -= 1
             job = self.taken[self.taken_count]
             self.is_taken_J[job] = False
             if self.is_member_J[job]:
+                set_member(&self.untaken, self.position_J[job], True)
                 show(self, job)
         return 0
 
     cdef Py_ssize_t peek(self) except -2:
-        if self.unhidden >= 0:
-            hide(self, self.unhidden)
-            self.unhidden = -1
         if passes_all(self.job_filter):
-            self.best_position = self.subtrees[<int> ROOT].position
-        else:
-            self.best_position = NO_POSITION
-            search_subtree(self, ROOT)
+            return self.job_by_position[next_member(&self.untaken, self.subtrees[<int> ROOT].position)] if self.untaken.count else -1
+        while self.hidden_count < self.taken_count:
+            hide(self, self.taken[self.hidden_count])
+            self.hidden_count += 1
+        self.best_position = NO_POSITION
+        search_subtree(self, ROOT)
         return -1 if self.best_position == NO_POSITION else self.job_by_position[self.best_position]
 
     cdef Py_ssize_t take(self) except -2:
@@ -123,7 +126,7 @@ cdef class IndexedOrder(Order):
             self.is_taken_J[job] = True
             self.taken[self.taken_count] = job
             self.taken_count += 1
-            self.unhidden = job
+            set_member(&self.untaken, self.position_J[job], False)
         return job
 
     def members_Q(self):
