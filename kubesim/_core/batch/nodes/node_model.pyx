@@ -194,10 +194,13 @@ cdef int lay_out(NodeModel self, Detail detail, list changed_rows) except -1:
     if detail == SLOTS and self.detail != SLOTS:
         self.real_row_P = np.empty(resources.row_P.shape[0], np.int32)
     cdef const int32_t[::1] real_row_P = self.real_row_P if self.detail == SLOTS else resources.row_P
+    cdef Py_ssize_t only_row = changed_rows[0] if changed_rows is not None and len(changed_rows) == 1 else -1
     self.detail = detail
     self.is_stale = False
     for position in range(0 if has_same_rows else resources.placed_count):
         pod = resources.placed[position]
+        if only_row >= 0 and real_row_P[pod] != only_row:  # a failure or a repair moves only the Pods of that node
+            continue
         row = self.row_for(pod, real_row_P[pod])
         if lists_moves and row != resources.row_P[pod]:
             moves.append((pod, resources.row_P[pod]))
