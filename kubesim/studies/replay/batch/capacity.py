@@ -24,6 +24,8 @@ from kubesim.studies.replay.player import Player
 from kubesim.workload.traces.tables.frame import combinations
 from kubesim.workload.traces.topologies import JobTopologies
 
+NO_MASKS_READ: tuple[int, Bools] = (0, np.zeros(0, bool))
+
 
 class NodeInterference(NamedTuple):
     """Whether injected faults, or Pods that are not part of the trace, affect the nodes of a replay."""
@@ -54,7 +56,7 @@ class NodeCapacity:
         self._mask_T, self._sample_jobs, specs = _assign_masks(player)
         self.mask_J: Ints = derived.by_template(self._mask_T.__getitem__)
         self.arrived_masks: list[int] | None = None
-        self._open_to_arrived = (0, np.zeros(0, bool))  # how many of those masks are in the array, and which nodes they have
+        self._open_to_arrived = NO_MASKS_READ  # how many of those masks are in the array, and which nodes they have
         self.changed_rows: list[int] | None = None
         self.has_other_pods = False
         self._allocatable_NR: Ints = np.zeros((0, 0), np.int64)
@@ -134,7 +136,8 @@ class NodeCapacity:
             return False
         if isinstance(self._player, ArrayLoop):  # its nodes keep their resources
             for verdicts in self._verdicts_M:
-                verdicts.refresh()
+                if verdicts.position != self._log_position:
+                    verdicts.refresh()
             return self._update_masks({row: [verdicts.open_N.item(row) for verdicts in self._verdicts_M] for row in changed_rows})
         rows = np.array(changed_rows, np.int64)
         if self._read_allocatable(rows).tobytes() != self._allocatable_NR[rows].tobytes():
@@ -143,20 +146,26 @@ class NodeCapacity:
 
     def _update_masks(self, masks_by_row: dict[int, list[bool]]) -> bool:
         """Do ``refresh`` for nodes that have kept their resources, as in a failure or a repair."""
-        self.changed_rows = [row for row, allowed_M in masks_by_row.items() if allowed_M != self.allowed_MN[:, row].tolist()]
-        if not self.changed_rows:
+        changes = [
+            (mask, row, has_node)
+            for row, allowed_M in masks_by_row.items()
+            for mask, has_node in enumerate(allowed_M)
+            if has_node != self.allowed_MN.item(mask, row)
+        ]
+        if not changes:
             return False
+        self.changed_rows = list({row: None for _, row, _ in changes})
         # The queue's model has the former masks, and compares them with the new ones. It has its own copy of the sizes.
         self.allowed_MN = self.allowed_MN.copy()
-        self._is_open_N = self._is_open_N.copy()
+        for mask, row, has_node in changes:
+            self.allowed_MN[mask, row] = has_node
+            if has_node and any(self._interference):
+                self._ever_allowed_MN[mask, row] = True
         for row in self.changed_rows:
             is_open = any(masks_by_row[row])
-            self.allowed_MN[:, row] = masks_by_row[row]
             self._is_open_N[row] = is_open
             self.size_NC[row] = self._open_size_NC[row] if is_open else 0
-        if any(self._interference):
-            self._ever_allowed_MN = self._ever_allowed_MN | self.allowed_MN
-        self._open_to_arrived = (0, np.zeros(0, bool))
+        self._open_to_arrived = NO_MASKS_READ
         return True
 
     def _read_all(self) -> bool:
@@ -180,7 +189,7 @@ class NodeCapacity:
             return False
         self.size_NC = size_NC
         self.allowed_MN = allowed_MN
-        self._open_to_arrived = (0, np.zeros(0, bool))
+        self._open_to_arrived = NO_MASKS_READ
         return True
 
     def merge_into_slots(self, request_PR: Ints) -> bool:
