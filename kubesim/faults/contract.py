@@ -176,6 +176,7 @@ class Kind(NamedTuple):
     parameters: tuple[Parameter, ...] = ()
     needs_duration: bool = False  # a duration is required, because the fault would otherwise generate events forever
     check: Callable[[Target, Parameters], Iterable[tuple[str, str]]] = lambda target, parameters: ()
+    draws: bool = True  # whether ``begin`` reads its stream; if not, none is seeded for it
 
 
 class Fault(NamedTuple):

@@ -17,6 +17,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import HORIZON_NS
 
 RANDOM_FAILURES = "random-failures"
+UNUSED_STREAM = Stream(0, "unused")
 
 
 class Entry(NamedTuple):
@@ -90,7 +91,8 @@ class Injector:
         for listener in self.on_begin:
             listener()
         self._log_event(fault, "begins", number)
-        undo = fault.kind.begin(self.target, fault.parameters, self._new_stream(fault))
+        stream = self._new_stream(fault) if fault.kind.draws else UNUSED_STREAM
+        undo = fault.kind.begin(self.target, fault.parameters, stream)
         if undo is not None:  # None means that the fault has nothing to undo
             self._active[number] = (fault, undo)
             for node in nodes_switched_off(fault):

@@ -43,7 +43,8 @@ def check_node_set(target: Target, parameters: Parameters) -> Iterator[tuple[str
 
 def named_nodes(parameters: Parameters) -> list[str]:
     """The nodes that a fault names; ``node`` and ``nodes`` are synonyms."""
-    return list(dict.fromkeys(parameters["node"] or parameters["nodes"] or ()))
+    names = parameters["node"] or parameters["nodes"] or ()
+    return list(names if len(names) < 2 else dict.fromkeys(names))
 
 
 def nodes_switched_off(fault: Fault) -> list[str]:
@@ -88,5 +89,5 @@ def existing_agents(kind: str, target: Target, names: list[str]) -> list[NodeAge
 
 
 def _is_selected(node: Object, parameters: Parameters) -> bool:
-    in_zone = parameters["zone"] in (None, zone_of(node))
+    in_zone = parameters["zone"] is None or parameters["zone"] == zone_of(node)
     return in_zone and (parameters["selector"] is None or parameters["selector"].matches(labels_of(node)))

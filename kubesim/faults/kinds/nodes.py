@@ -120,7 +120,7 @@ PHASES = (Parameter("down", duration, 20 * SECOND), Parameter("up", duration, 30
 LINK = (Parameter("from", node, required=True), Parameter("to", node, required=True), Parameter("latency", duration, required=True))
 NodeSetKind = partial(Kind, parameters=NODE_SET_PARAMETERS, check=check_node_set)
 FAULTS = (
-    NodeSetKind("fail-node", "nodes lose power", partial(_power_off, "fail-node", ABRUPT)),
+    NodeSetKind("fail-node", "nodes lose power", partial(_power_off, "fail-node", ABRUPT), draws=False),
     NodeSetKind("shutdown-node", "nodes shut down, gracefully if they are configured so", partial(_power_off, "shutdown-node", GRACEFUL)),
     NodeSetKind("partition", "nodes are cut off from the apiserver and from all other nodes", _partition),
     Kind("flap-node", "nodes go down and up repeatedly", _flap, (*NODE_SET_PARAMETERS, *PHASES), needs_duration=True, check=_check_flap),

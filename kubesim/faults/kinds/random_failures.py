@@ -8,7 +8,7 @@ The parameter ``of`` is the fault that recurs, and ``each`` chooses the unit. ``
 a seeded random generator, and a ``NodeAgent`` is the kubelet of one node.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kubesim.api.meta import labels_of, name_of
@@ -35,12 +35,12 @@ UNSET_NODE_PARAMETERS = dict.fromkeys(each.name for each in NODE_SET_PARAMETERS)
 class _Unit:
     """A node, a group of nodes or a component that fails and is repaired again and again.
 
-    ``fault`` is injected at each failure, and ``parameters`` has "mtbf", "mttr" and "repair". The failures stop once ``exists()`` is false,
-    as it is after the unit's node has been deleted.
+    ``fault`` is injected at each failure, and ``parameters`` has "mtbf", "mttr" and "repair". If the unit is one node, ``agent`` is its
+    kubelet, and the failures stop once that node has been deleted.
     """
 
-    def __init__(self, target: Target, parameters: Parameters, fault: Fault, stream: Stream, exists: Callable[[], bool]) -> None:
-        self._target, self._parameters, self._fault, self._stream, self._exists = target, parameters, fault, stream, exists
+    def __init__(self, target: Target, parameters: Parameters, fault: Fault, stream: Stream, agent: NodeAgent | None) -> None:
+        self._target, self._parameters, self._fault, self._stream, self._agent = target, parameters, fault, stream, agent
         self._timer = 0  # the id of the timer for the next failure or repair; 0 if there is none
         self._recurrence = Recurrence(fault.name, parameters["mtbf"], parameters["mttr"], target.kernel.now_ns)
         target.faults.recurrences.append(self._recurrence)
@@ -71,7 +71,7 @@ class _Unit:
         self._timer = 0
         if self._recurrence.fault_number:
             self._repair()
-        elif self._exists():
+        elif self._agent is None or self._target.kubelets.nodes.get(self._agent.name) is self._agent:
             self._recurrence.fault_number = self._target.faults.begin(self._fault)
         else:
             return
@@ -92,7 +92,7 @@ def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Start the failures of every unit, and return the function that ends them."""
     fault: Fault = parameters["of"] or _read_recurring_fault("fail-node", target)
     if not _is_node_fault(fault.kind):
-        return _Unit(target, parameters, fault, stream, lambda: True).end
+        return _Unit(target, parameters, fault, stream, agent=None).end
     group_by = parameters["each"] or NODE  # "node", "zone" or a label key
     groups: set[str] = set()  # the zones or label values that have a unit already
 
@@ -106,11 +106,7 @@ def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
             groups.add(name)
         unit_fault = fault._replace(parameters={**fault.parameters, **UNSET_NODE_PARAMETERS, **selection}, name=name)
         unit_stream = target.kernel.rng(f"{stream.name}/{name}")
-
-        def exists() -> bool:
-            return group_by != NODE or target.kubelets.nodes.get(name) is agent
-
-        return _Unit(target, parameters, unit_fault, unit_stream, exists).end
+        return _Unit(target, parameters, unit_fault, unit_stream, agent if group_by == NODE else None).end
 
     return apply_to_nodes(KIND, target, parameters, add_unit)
 
