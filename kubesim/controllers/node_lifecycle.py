@@ -12,6 +12,7 @@ Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from kubesim.api.conditions import conditions_of
@@ -46,6 +47,7 @@ LEASES, LEASE_NAMESPACE = "leases.coordination.k8s.io", "kube-node-lease"
 GRACE_NS = 50 * SECOND
 STARTUP_GRACE_NS = 60 * SECOND
 HEALTH_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
+CACHE_SIZE = 64  # of each cache here; nodes share objects only if they change in the same instant
 
 NOT_READY, UNREACHABLE = "node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"
 CONDITION_TAINTS = {
@@ -78,16 +80,20 @@ class Health(NamedTuple):
 
 def _summarize(conditions: Sequence[Object]) -> Health:
     by_type = {condition["type"]: condition for condition in conditions}
-    statuses = {type_: condition.get("status") for type_, condition in by_type.items()}
-    return Health(
-        ready=by_type.get("Ready"),
-        status=statuses.get("Ready") or "",
-        known_conditions=[type_ for type_ in HEALTH_CONDITIONS if statuses.get(type_) != "Unknown"],
-        taints=[taint for (type_, status), taint in CONDITION_TAINTS.items() if statuses.get(type_) == status],
-    )
+    statuses = tuple([(type_, condition.get("status")) for type_, condition in by_type.items()])
+    return Health(by_type.get("Ready"), *_read_statuses(statuses))
 
 
-_health: IdentityMemo[Health] = IdentityMemo(_summarize)  # nodes that register in one instant share their conditions
+@lru_cache(CACHE_SIZE)
+def _read_statuses(pairs: tuple[tuple[str, str | None], ...]) -> tuple[str, Sequence[str], Sequence[str]]:
+    """Return the fields of ``Health`` from ``status`` on, for these pairs of a condition's type and its status."""
+    statuses = dict(pairs)
+    known_conditions = [type_ for type_ in HEALTH_CONDITIONS if statuses.get(type_) != "Unknown"]
+    taints = [taint for (type_, status), taint in CONDITION_TAINTS.items() if statuses.get(type_) == status]
+    return statuses.get("Ready") or "", known_conditions, taints
+
+
+_health: IdentityMemo[Health] = IdentityMemo(_summarize, CACHE_SIZE)  # nodes that register in one instant share their conditions
 
 
 def health_of(node: Object) -> Health:
@@ -105,9 +111,7 @@ def heartbeat_deadline_ns(node: Object, lease: Object | None) -> int | None:
     ready = health_of(node).ready
     if ready is None and lease is None:
         return _next_tick(parse_time(node["metadata"]["creationTimestamp"]) + STARTUP_GRACE_NS)
-    heartbeat_ns = parse_time(node["metadata"]["creationTimestamp"])
-    if ready is not None and ready.get("lastHeartbeatTime"):
-        heartbeat_ns = parse_time(ready["lastHeartbeatTime"])
+    heartbeat_ns = parse_time((ready or {}).get("lastHeartbeatTime") or node["metadata"]["creationTimestamp"])
     if lease is not None and (lease.get("spec") or {}).get("renewTime"):
         heartbeat_ns = max(heartbeat_ns, parse_time(lease["spec"]["renewTime"]))
     return _next_tick(_next_tick(heartbeat_ns) + GRACE_NS)
@@ -231,16 +235,17 @@ class NodeLifecycleController(ControllerBase):
         """Return the node's desired taints (None if unchanged), and the delay before retrying a rate-limited NoExecute taint."""
         spec = node.get("spec") or {}
         current = spec.get("taints") or []
-        desired: dict[tuple[str, str], None] = dict.fromkeys((taint, "NoSchedule") for taint in health.taints)
-        if spec.get("unschedulable"):
-            desired[UNSCHEDULABLE, "NoSchedule"] = None
-        if not desired:  # a healthy node
+        if not health.taints and not spec.get("unschedulable"):  # a healthy node
             self._zones.leave_line(key)
             kept = _unmanaged_taints(current) if current else current
             return (None if len(kept) == len(current) else kept), None
+        desired: dict[tuple[str, str], None] = {(taint, "NoSchedule"): None for taint in health.taints}
+        if spec.get("unschedulable"):
+            desired[UNSCHEDULABLE, "NoSchedule"] = None
         no_execute = CONDITION_TAINTS.get(("Ready", health.status))
         wait_ns = None
-        has_no_execute = any(taint["effect"] == "NoExecute" and taint["key"] in MANAGED_NO_EXECUTE for taint in current)
+        present = {(taint["key"], taint["effect"]) for taint in current}
+        has_no_execute = (UNREACHABLE, "NoExecute") in present or (NOT_READY, "NoExecute") in present
         must_wait = no_execute is not None and (not has_no_execute or self._zones.has_lost_all())
         if must_wait and self._zones.join_line(key):
             wait_ns = self._zones.wait_ns(key, now_ns)
@@ -249,8 +254,9 @@ class NodeLifecycleController(ControllerBase):
             self._zones.leave_line(key)
             if no_execute is not None:
                 desired[no_execute, "NoExecute"] = self._tainted[key] = None
+        if present == desired.keys():
+            return None, wait_ns
         kept = [taint for taint in current if (taint["key"], taint["effect"]) in desired or not _is_managed_taint(taint)]
-        present = {(taint["key"], taint["effect"]) for taint in kept}
         time = format_time(now_ns)
         added = [{"key": taint, "effect": effect, "timeAdded": time} for taint, effect in desired if (taint, effect) not in present]
         return (None if not added and len(kept) == len(current) else [*kept, *added]), wait_ns
@@ -267,8 +273,12 @@ def _is_managed_taint(taint: Object) -> bool:
     return taint["key"] in managed_keys
 
 
+def _without_managed_taints(taints: Sequence[Object]) -> list[Object]:
+    return [taint for taint in taints if not _is_managed_taint(taint)]
+
+
 # Memoized by the identity of the list, because new nodes share one list of taints.
-_unmanaged_taints: IdentityMemo[list[Object]] = IdentityMemo(lambda taints: [taint for taint in taints if not _is_managed_taint(taint)])
+_unmanaged_taints: IdentityMemo[list[Object]] = IdentityMemo(_without_managed_taints, CACHE_SIZE)
 
 
 def _mark_unknown_request(node: Object, condition_types: Sequence[str], now_ns: int) -> Request:
