@@ -107,6 +107,31 @@ def test_a_job_that_was_given_up_preempts_once_its_node_is_back():
     assert run.results.jobs["started"] == [0, 70]
 
 
+def test_the_queue_takes_back_a_job_that_the_scheduler_would_preempt_for():
+    """The gang evicts the first job when it loses its node "b". Once that is back, only the scheduler sees a chance for the third job."""
+    ranked = []
+
+    def by_priority(jobs, now):
+        ranked.append((now, jobs.arrival.tolist()))
+        return -jobs.priority
+
+    nodes = [{"name": "a", "cpu": 8, "memory_gib": 8}, {"name": "b", "cpu": 4, "memory_gib": 8}]
+    jobs = {"arrival": [0, 10, 20], "duration": [None] * 3, "cpu": [4, 4, 8], "instances": [1, 2, 1], "gang": True, "priority": [0, 2, 1]}
+    faults = [{"fault": "fail-node", "node": "b", "at": "20s", "duration": "1000s"}]
+    check_scene(Scene(jobs, nodes, {"faults": faults, "queue": BatchQueue(rank=by_priority), "until": "1h"}), theme="outages")
+    assert [arrivals for now, arrivals in ranked if now == 1020] == [[0, 20], [0, 20]]  # once in each loop
+
+
+def test_the_scheduler_may_bind_a_pod_before_the_queue_has_seen_its_node_return(monkeypatch):
+    """A queue forbids that for a job that it has given up, so make it believe that the node is gone for good."""
+    monkeypatch.setattr("kubesim.studies.replay.batch.capacity.NodeCapacity.count_returning", lambda *arguments: 0)
+    jobs = {"arrival": [1, 120], "duration": 100, "cpu": 8, "instances": [2, 1], "gang": True}
+    faults = [{"fault": "cordon-node", "node": "b", "duration": "100s"}]
+    run = check_scene(Scene(jobs, TWO_NODES, {"faults": faults, "queue": "backfill"}), theme="outages")
+    assert run.results.jobs["started"] == [100, 200]
+    assert run.results.scheduler_routes.rejected
+
+
 def test_a_job_that_was_given_up_does_not_delay_the_retry_of_another():
     """The second gang is given up. The third preempts the first, and gets the GPUs that are free when it is retried."""
     nodes = [{"count": 2, "cpu": 16, "memory_gib": 64, "gpu": 2}]

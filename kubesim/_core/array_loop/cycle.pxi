@@ -294,12 +294,8 @@ cdef class Scheduler:
         self.settle(pod, Placement(row, self.nodes.occupy(row, &pod.shape)))
 
     cdef inline int settle(self, Unit *pod, Placement placement) except -1 nogil:
-        """Give a single Pod its node and its GPUs, whose room is taken already."""
+        """Give a single Pod or a member its node and its GPUs, whose room is taken already."""
         self.nodes.settle(pod, placement.row, placement.devices)
-        self.record_node(pod)
-
-    cdef inline int record_node(self, Unit *pod) except -1 nogil:
-        """Record the node and the GPUs that a single Pod or a member has got."""
         self.last_bound = pod
         self.binding_count += 1
         pod.binding = self.binding_count

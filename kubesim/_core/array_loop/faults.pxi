@@ -1,7 +1,7 @@
 # Node faults in the array loop. The faults, and the controllers that taint a failed node and evict its Pods, are the same Python code as
 # in the general loop. That code schedules its events in ``kernel``, the simulation's event queue.
 #
-# ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``new_attempt``. A run with faults always
+# ``studies/replay/arrays/faults.py`` subclasses ``NodeFaults``, and adds ``node_numbers`` and ``sample_of``. A run with faults always
 # tracks the Pods' progress, and so holds the GIL.
 #
 # A fault may hit only some Pods of a gang. So each Pod has its own record, a *member*, which its kubelet starts and ends separately. The
@@ -12,6 +12,19 @@
 # The references are _core/replay/kubelets.pyx and store.pyx, and ``BacklogScreen.wakes`` in scheduler/backlog/screen.py.
 
 
+@cython.final
+cdef class BoundAttempt:
+    """The members of the general loop's ``Attempt`` that faults and controllers read. It is its own ``info``."""
+
+    cdef readonly Py_ssize_t number, pod
+    cdef readonly bint is_seen_bound
+    cdef readonly object node_name, namespace, facts
+
+    @property
+    def info(self):
+        return self
+
+
 cdef class NodeFaults:
     """Stands in for ``DirectPodStore``, ``AttemptLog``, ``PodWatch`` and ``DirectKubelets``, which document these methods."""
 
@@ -19,18 +32,18 @@ cdef class NodeFaults:
     cdef Kubelets kubelets
     cdef Scheduler scheduler
     cdef uint8_t *is_off_N           # by row, whether the node is without power
-    cdef readonly set tainted_nodes  # as in ``DirectKubelets``
+    cdef uint8_t *is_tainted_N       # by row, as set by ``set_tainted``
 
     def __init__(self, ArrayLoop loop not None):
         self.store = loop.store
         self.kubelets = loop.kubelets
         self.scheduler = loop.scheduler
         self.is_off_N = <uint8_t *> loop.memory.zeroed(loop.plan.row_count)
-        self.tainted_nodes = set()
+        self.is_tainted_N = <uint8_t *> loop.memory.zeroed(loop.plan.row_count)
         cdef Py_ssize_t mask_count = loop.plan.allowed_MB.shape[0]
         self.scheduler.nodes.exclusion_M = <int32_t *> loop.memory.zeroed(mask_count * sizeof(int32_t))
         if self.scheduler.nodes.residents is None:
-            self.scheduler.nodes.residents = Residents(self.scheduler.nodes.size, loop.memory)
+            self.scheduler.nodes.residents = Residents(self.scheduler.nodes.size, loop.memory, has_tiers=False)
         loop.store.gives_members = True
         loop.watch.sends_at_once = False
         loop.kubelets.faults = self
@@ -39,33 +52,41 @@ cdef class NodeFaults:
     cdef Py_ssize_t row_of(self, name) except -1:
         return self.store.plan.row_by_number[<Py_ssize_t> self.node_numbers[name]]
 
-    cdef Unit *first_resident(self, Py_ssize_t node_number) noexcept:
-        return self.scheduler.nodes.residents.below(self.store.plan.row_by_number[node_number], NO_LEVEL).first
+    cdef Unit *last_resident(self, Py_ssize_t node_number) noexcept:
+        return self.scheduler.nodes.residents.tiers_N[self.store.plan.row_by_number[node_number]].last
 
     cdef Unit *find(self, Py_ssize_t number) except NULL:
         """Return the record of the bound attempt with this number. Raise KeyError once the scheduler has seen it end."""
         cdef Py_ssize_t node_number = self.store.log.entries(number, NODE)[0]
-        cdef Unit *unit = self.first_resident(node_number)
+        cdef Unit *unit = self.last_resident(node_number)
         while unit != NULL and unit.number != number:
-            unit = unit.next
+            unit = unit.previous
         if unit == NULL:
             raise KeyError(number)
         return unit
 
-    cdef object attempt_of(self, const Unit *unit):
-        cdef bint is_seen_bound = unit.seen == NULL
-        return self.new_attempt(unit.number, unit.pod, self.store.plan.names_N[unit.row], is_seen_bound)
+    cdef BoundAttempt attempt_of(self, const Unit *unit):
+        cdef BoundAttempt attempt = BoundAttempt.__new__(BoundAttempt)
+        cdef Py_ssize_t template = value_at(self.store.view.template_J, unit.job)
+        sample = self.sample_of(template)
+        attempt.number = unit.number
+        attempt.pod = unit.pod
+        attempt.is_seen_bound = unit.seen == NULL
+        attempt.node_name = self.store.plan.names_N[unit.row]
+        attempt.namespace = sample.namespace
+        attempt.facts = sample.facts
+        return attempt
 
     def attempt(self, key):
         return self.attempt_of(self.find(int(key)))
 
     def on_node(self, name):
-        cdef const Unit *unit = self.first_resident(self.node_numbers[name])
+        cdef const Unit *unit = self.last_resident(self.node_numbers[name])
         by_binding = {}
         while unit != NULL:
             if not has_ended(unit):
                 by_binding[unit.binding] = self.attempt_of(unit)
-            unit = unit.next
+            unit = unit.previous
         return [by_binding[binding] for binding in sorted(by_binding)]
 
     def when_sending(self, function):
@@ -82,6 +103,9 @@ cdef class NodeFaults:
         if self.is_ready(attempt):
             self.store.log.write(self.find(attempt.number), STATE, UNREADY)
             self.store.watch.publish(READINESS_CHANGED, self.find(attempt.number))
+
+    def set_tainted(self, name, bint is_tainted):
+        self.is_tainted_N[self.row_of(name)] = is_tainted
 
     def power_off(self, name):
         cdef Unit *pod
@@ -124,12 +148,13 @@ cdef class NodeFaults:
                 self.start(pod)
             pod = pod.next_member
 
-    cdef int show_to_controllers(self, Unit *unit) except -1 with gil:
+    cdef inline int show_to_controllers(self, Unit *unit) except -1 nogil:
         """The watch has delivered the binding or the end of a unit or a member. Report those of its Pods that are on tainted nodes."""
         cdef Unit *pod = first_record(unit)
-        for _ in range(unit.size if self.tainted_nodes else 0):
-            if self.store.plan.number_N[pod.row] in self.tainted_nodes:
-                self.on_pod(self.attempt_of(pod))
+        for _ in range(unit.size):
+            if self.is_tainted_N[pod.row]:
+                with gil:
+                    self.on_pod(self.attempt_of(pod))
             pod = pod.next_member
 
     def update_mask(self, Py_ssize_t mask, Py_ssize_t row, bint has_node, int32_t exclusion):
@@ -141,7 +166,6 @@ cdef class NodeFaults:
             remove_row(allowed_B, row)
         self.scheduler.nodes.mark_changed(row)
         self.scheduler.nodes.exclusion_M[mask] = exclusion
-        self.store.node_change_ns = self.store.instant.now_ns
         # The log caches a wait reason for each mask and set of reasons. Those may now be out of date.
         memset(&self.store.log.cause_numbers[mask << REASONS_MAX], 0, sizeof(int32_t) << REASONS_MAX)
 

@@ -61,13 +61,8 @@ cdef int bind_gang(Scheduler scheduler, Unit *gang) except -1 nogil:
         if member == NULL:
             scheduler.store.write_node(gang, index, placement.row)
         else:
-            scheduler.nodes.settle(member, placement.row, placement.devices)
+            scheduler.settle(member, placement)
             member = member.next_member
-    # After a change of the nodes, a batch queue may answer a binding with a trial, for which ``placer`` must be free.
-    member = gang.next_member
-    while member != NULL:
-        scheduler.record_node(member)
-        member = member.next_member
     scheduler.placed_count += gang.size
     scheduler.store.write_binding(gang)
 

@@ -59,7 +59,7 @@ cdef class Nodes:
         self.unscored_B = self.nominated_B + self.block_count
         self.nominated_N = <Unit **> memory.zeroed(self.size * sizeof(Unit *))
         if plan.priority_count > 1:
-            self.residents = Residents(self.size, memory)
+            self.residents = Residents(self.size, memory, has_tiers=True)
             self.planes = PlaneCache(self, memory)
         if plan.shares_gpus:
             self.devices_N = <Devices *> memory.zeroed(self.size * sizeof(Devices))

@@ -33,17 +33,19 @@ cdef struct Tiers:  # of one row
 
 @cython.final
 cdef class Residents:
-    """Only a run with several priorities has these lists."""
+    """Only a run with several priorities or with faults has these lists."""
 
     cdef Memory memory     # allocates the tiers
     cdef Tiers *tiers_N  # of each row
     cdef Tier empty       # tier 0 of the rows that have never had a Pod
     cdef Py_ssize_t size   # the number of rows
+    cdef bint has_tiers    # with a single level, no Pod is below another, and each row keeps only its list
 
-    def __cinit__(self, Py_ssize_t size, Memory memory):
+    def __cinit__(self, Py_ssize_t size, Memory memory, bint has_tiers):
         cdef Py_ssize_t row
         self.memory = memory
         self.size = size
+        self.has_tiers = has_tiers
         self.tiers_N = <Tiers *> memory.zeroed(size * sizeof(Tiers))
         for row in range(size):
             self.tiers_N[row].items = &self.empty
@@ -70,6 +72,10 @@ cdef class Residents:
     cdef int insert(self, Unit *pod) except -1 nogil:
         """Put a Pod between the neighbours to which it points. That also undoes the last ``remove`` that is not undone yet."""
         cdef Tiers *tiers = &self.tiers_N[pod.row]
+        adjoin(tiers, pod.previous, pod)
+        adjoin(tiers, pod, pod.next)
+        if not self.has_tiers:
+            return 0
         if tiers.count + 1 >= tiers.capacity:
             self.grow(tiers)
         cdef Py_ssize_t index = count_below(tiers, level_of(pod))
@@ -77,14 +83,14 @@ cdef class Residents:
             insert_tier(tiers, index, level_of(pod))
         if not has_equal_level(pod, pod.previous):
             tiers.items[index + 1].first = pod
-        adjoin(tiers, pod.previous, pod)
-        adjoin(tiers, pod, pod.next)
         count_above(tiers, index, pod, 1)
 
     cdef void remove(self, const Unit *pod) noexcept nogil:
         cdef Tiers *tiers = &self.tiers_N[pod.row]
-        cdef Py_ssize_t index = count_below(tiers, level_of(pod))
         adjoin(tiers, pod.previous, pod.next)
+        if not self.has_tiers:
+            return
+        cdef Py_ssize_t index = count_below(tiers, level_of(pod))
         count_above(tiers, index, pod, -1)
         if tiers.items[index + 1].first == pod:
             tiers.items[index + 1].first = pod.next

@@ -29,8 +29,6 @@ cdef class Store:
     cdef Unit **unit_P         # at a unit's first Pod, its attempt that has not ended; NULL unless jobs can be cancelled
     cdef PolledQueue batch_queue  # None if there is none, or only quotas
     cdef bint gives_members    # whether each Pod of a gang gets a record of its own
-    cdef object before_bind    # see ``ArrayLoop.call_before_bind``
-    cdef int64_t node_change_ns  # when the scheduler has last seen a node change
 
     def __cinit__(self, TraceView view, Watch watch, Memory memory):
         self.plan = view.plan
@@ -40,7 +38,6 @@ cdef class Store:
         self.watch = watch
         self.log = Log(self.plan, memory, view.pod_count)
         self.gives_members = self.plan.shares_gpus or self.plan.priority_count > 1
-        self.node_change_ns = NO_TIME
         self.units = FreeList(first=NULL, record_bytes=sizeof(Unit), header_bytes=UNIT_HEADER_BYTES, used_count=0)
         self.statuses = FreeList(first=NULL, record_bytes=sizeof(Status), header_bytes=sizeof(Link), used_count=0)
 
@@ -153,8 +150,6 @@ cdef class Store:
 
     cdef int call_on_bind(self, Py_ssize_t pod, Py_ssize_t row) except -1 with gil:
         if self.batch_queue is not None:
-            if self.node_change_ns == self.instant.now_ns:
-                self.before_bind(self.plan.names_N[row])
             self.batch_queue.on_pod_bound(pod, row)
         for callback in self.on_bind:
             callback(pod, self.plan.names_N[row])

@@ -27,8 +27,7 @@ cdef class DirectKubelets(PodHandler):
     """The kubelets of all nodes.
 
     Attributes:
-        on_pod: If set, it is called with each attempt whose binding or end the watch delivers, if its node is in ``tainted_nodes``.
-        tainted_nodes: A set of node numbers.
+        on_pod: If set, it is called with each attempt whose binding or end the watch delivers, if its node is tainted.
     """
 
     cdef DirectPodStore store
@@ -37,7 +36,7 @@ cdef class DirectKubelets(PodHandler):
     cdef Fifo unreported  # the numbers of the attempts that have a status to report
     cdef Step reporting  # the event that calls ``act``
     cdef public object on_pod
-    cdef readonly set tainted_nodes
+    cdef set tainted_nodes  # their numbers
 
     def __init__(self, DirectPodStore store not None, Progress progress not None):
         self.store = store
@@ -62,6 +61,14 @@ cdef class DirectKubelets(PodHandler):
         prefetch_lines(&self.progress.unit_P[attempt.pod + 1], 3)  # the next Pod usually starts next; an invalid address is harmless
         self.report(attempt, RUNNING)
         return self.progress.start(attempt.pod, attempt.info.node_name)
+
+    def set_tainted(self, name, bint is_tainted):
+        """Say whether to report the Pods of a node to ``on_pod``."""
+        number = self.store.log.node_numbers[name]
+        if is_tainted:
+            self.tainted_nodes.add(number)
+        else:
+            self.tainted_nodes.discard(number)
 
     def power_off(self, name):
         """Stop a node and all its containers."""

@@ -7,7 +7,6 @@ the set of rows that some Pods may use.
 
 from collections.abc import Callable
 from functools import cache, partial
-from types import SimpleNamespace
 from typing import Any, cast
 
 import numpy as np
@@ -16,8 +15,12 @@ from kubesim._base.long_call import long_creation
 from kubesim._core.array_loop.loop import CLASS_COUNT, NodeFaults, Plan
 from kubesim._core.replay.progress import Progress
 from kubesim._core.replay.steps import Steps
-from kubesim.api.meta import name_of
+from kubesim.api.memo import IdentityMemo
+from kubesim.api.meta import labels_of, name_of
+from kubesim.api.node_labels import HOSTNAME, registered_labels
 from kubesim.cluster.config import ClusterConfig
+from kubesim.kernel.time import format_time
+from kubesim.kubelet.node_conditions import healthy_conditions
 from kubesim.observe.recorder import NodeState
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts, Times
@@ -33,10 +36,12 @@ from kubesim.studies.replay.arrays.player import ArrayPlayer
 from kubesim.studies.replay.direct.faults import DirectTarget
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.direct.nodes import DirectNodes
-from kubesim.studies.replay.direct.player import record_node, registered_nodes
+from kubesim.studies.replay.direct.player import record_node
 from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.types import Object
 from kubesim.workload.traces.trace import Trace
+
+NO_SPEC: Object = {}
 
 
 class FaultPlayer(ArrayPlayer):
@@ -50,9 +55,13 @@ class FaultPlayer(ArrayPlayer):
         super().__init__(config, seed, trace, nodes, plan)
         self.use_progress(Progress(Steps(self.kernel), trace), is_tracked=True)
         backend: Any = _Backend(self)
-        first_nodes = registered_nodes(config, self.origin_ns)
+        conditions = healthy_conditions(format_time(self.origin_ns))
+        with_conditions = IdentityMemo(lambda status: {**status, "conditions": conditions})  # the nodes of a group share their status
+        first_nodes = [_registered(node, with_conditions(node["status"])) for node in config.nodes]
         direct_nodes = DirectNodes(config, backend, backend, first_nodes)
-        self._node_history = {name_of(node): [NodeState(0, node, ready=True)] for node in sorted(first_nodes, key=name_of)}
+        stored = direct_nodes.api.nodes.stored
+        self._node_history = {name: [NodeState(0, stored[name], ready=True)] for name in sorted(stored)}
+        self._specs = {name: node["spec"] for name, node in stored.items()}
         direct_nodes.api.nodes.on_write.append(self._record_node)
         direct_nodes.api.nodes.handlers.append(backend.on_node_changed)
         self._target = DirectTarget(self.pods, backend, direct_nodes, None)
@@ -65,8 +74,11 @@ class FaultPlayer(ArrayPlayer):
         """Do nothing: the progress is tracked anyway, and neither the shortcut for fifo nor another run's reading of the nodes holds."""
 
     def _record_node(self, name: str, node: Object | None) -> None:
+        assert node is not None  # only an autoscaler deletes nodes
         record_node(self._node_history[name], node, self.now_ns)
-        self._nodes_changed()
+        if node["spec"] is not self._specs[name]:  # otherwise only its conditions have changed, which no batch queue reads
+            self._specs[name] = node["spec"]
+            self._nodes_changed()
 
     def placed_pods(self) -> set[int]:
         """As in ``Player``."""
@@ -83,6 +95,12 @@ class FaultPlayer(ArrayPlayer):
         return partial(tabulate_replay, self.trace, attempts, times, history, end_ns, warnings, fault_log, self.is_played_whole)
 
 
+def _registered(node: Object, status: Object) -> Object:
+    """Return a node with this status and its kubelet's labels. The array loop needs no other field of a kubelet, such as addresses."""
+    labels = registered_labels({HOSTNAME: name_of(node), **labels_of(node)})
+    return {"metadata": {**node["metadata"], "labels": labels}, "spec": node.get("spec") or NO_SPEC, "status": status}
+
+
 class _Backend(NodeFaults):
     """Adds the parts that need the scheduler's Python plugins: the Pods' tolerations, the masks, and the queueing hints."""
 
@@ -91,33 +109,29 @@ class _Backend(NodeFaults):
         self.log = self.watch = self.steps = self
         self.kernel = player.kernel
         self.node_numbers = {name: number for number, name in enumerate(player.fixed_nodes.versions.names)}
-        self._engine = engine = player.engine
+        engine = player.engine
         self._table = engine.node_table()
         self._trace = trace = player.trace
         self._plan = plan = player.shared_plan
         # Any mask may gain a row later, so mark each row as allowed for all classes of masks (cohorts.pxi).
         plan.classes_N = np.full(len(plan.classes_N), 2**CLASS_COUNT - 1, np.uint64)
-        self._sample_of = cache(lambda template: engine.parse(sample_pod(trace.templates[template])))
+        self.sample_of = cache(lambda template: engine.parse(sample_pod(trace.templates[template])))
         mask_T = np.asarray(plan.infos)[plan.info_T, 0]  # the mask of each template
         _, first_template_M = np.unique(mask_T, return_index=True)
-        self._sample_M = list(map(self._sample_of, first_template_M.tolist()))
+        self._sample_M = list(map(self.sample_of, first_template_M.tolist()))
         self._verdicts_M = [cast(NodeVerdicts, engine.profile_set.plain_profile().verdicts(pod)) for pod in self._sample_M]
         self._hints = engine.profile_set.plain_profile().queueing_hints()
-        self._exclusions: dict[tuple[int, frozenset[Any]], int] = {}  # (a mask, why it excludes nodes) -> a serial number
+        self._exclusions: list[tuple[int, frozenset[Any]]] = []  # pairs of a mask, and why it excludes nodes
+        self._number_of_exclusion = cache(self._add_exclusion)
         self._read_masks(row=0)
-
-    def new_attempt(self, number: int, pod: int, node_name: str, is_seen_bound: bool) -> SimpleNamespace:
-        """Return the members of the general loop's ``Attempt`` that faults and controllers read."""
-        sample = self._sample_of(self._trace.template_J.item(self._trace.job_P.item(pod)))
-        info = SimpleNamespace(namespace=sample.namespace, facts=sample.facts, node_name=node_name)
-        return SimpleNamespace(number=number, pod=pod, info=info, is_seen_bound=is_seen_bound)
 
     def on_node_changed(self, old: Object, new: Object) -> None:
         """Update the masks, and retry the Pods that the change may help."""
         has_opened_M = [False] * len(self._verdicts_M)
         if new["spec"] is not old["spec"]:  # otherwise only its conditions have changed, which no filter reads
-            self._engine.add_node(new)
-            has_opened_M = self._read_masks(self._table.find(name_of(new)))
+            row = self._table.find(name_of(new))
+            self._table.set_node({**cast(Object, self._table.nodes[row]), "spec": new["spec"]})
+            has_opened_M = self._read_masks(row)
         if not self.has_queued_units:
             return
         for event in node_changes(old, new):
@@ -136,14 +150,18 @@ class _Backend(NodeFaults):
             verdicts.refresh()
             has_node = verdicts.open_N.item(row)
             has_opened_M.append(was_empty and has_node)
-            rejections = frozenset((plugin, rejection.reasons, count) for plugin, rejection, count in verdicts.rejections())
+            rejections = frozenset([(plugin, rejection.reasons, count) for plugin, rejection, count in verdicts.rejections()])
             replace_reasons(self._plan, mask, [text for _, reasons, _ in rejections for text in reasons])
-            self.update_mask(mask, row, has_node, self._exclusions.setdefault((mask, rejections), len(self._exclusions)))
+            self.update_mask(mask, row, has_node, self._number_of_exclusion(mask, rejections))
         return has_opened_M
+
+    def _add_exclusion(self, mask: int, rejections: frozenset[Any]) -> int:
+        self._exclusions.append((mask, rejections))
+        return len(self._exclusions) - 1
 
     def _may_help(self, hints: list[tuple[str, Any]], old: Object, new: Object, exclusion: int, reasons: int) -> bool:
         """Return whether a plugin that has rejected a Pod wants it retried after this change of a node."""
-        mask, rejections = list(self._exclusions)[exclusion]
+        mask, rejections = self._exclusions[exclusion]
         has_rejected = {plugin: count for plugin, _, count in rejections}
         # ``reasons`` has a bit for each resource, then one for the number of Pods, and last one for the individual GPUs.
         gpu_bit = 1 << (len(self._trace.resources) + 1)

@@ -78,7 +78,7 @@ class DirectEnvironment:
             added = [{**taint, "value": ""} for taint in add]
             removed = [*remove, UNSCHEDULABLE_TAINT[0]] if cordoned is False else remove
             spec = {**stored["spec"], "taints": with_taints(stored["spec"], added, removed)}
-            self._nodes.api.nodes.write({**stored, "spec": spec if cordoned is None else {**spec, "unschedulable": cordoned}})
+            self._nodes.api.nodes.write(node.name, {**stored, "spec": spec if cordoned is None else {**spec, "unschedulable": cordoned}})
 
     def delete_node(self, node: Node) -> None:
         """Remove a node, and those of its Pods that the autoscaler knows."""

@@ -2,34 +2,31 @@
 
 These controllers decide when a failed node is marked NotReady, is tainted, and loses its Pods. Reusing them gives a direct replay the same
 timing as a simulated cluster. A controller is a ``reconcile`` function that reads objects through a *view* and returns actions. This module
-supplies the rest: ``DirectControllers`` is the view and carries out the requests, and ``_Worker`` runs one controller's work queue.
+supplies the rest: ``DirectControllers`` is the view and carries out the requests, and a ``ControllerWorker`` runs each work queue.
 
 An ``Attempt`` is the store's record of one Pod. Its number serves as the Pod's key, name and uid. The Pod's object is built only when a
 controller asks for it, so Pods on healthy nodes cost nothing.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, cast
 
 from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.replay.attempts import Attempt
 from kubesim._core.replay.kubelets import DirectKubelets
+from kubesim._core.replay.node_api import ControllerWorker, NodeApi
 from kubesim._core.replay.store import DirectPodStore
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of
 from kubesim.api.patch.merge import apply_merge_patch
 from kubesim.apiserver.requests import Request
-from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.manager import contract
 from kubesim.controllers.manager.runner import BUSY_NS
 from kubesim.controllers.node_lifecycle import LEASES, NodeLifecycleController
 from kubesim.controllers.pod_gc import PodGarbageCollector
 from kubesim.controllers.taint_eviction import TaintEvictionController, no_execute_taints
-from kubesim.kernel.loop import Kernel
-from kubesim.kernel.wake import Wakeup
 from kubesim.results.attempts import State
-from kubesim.studies.replay.direct.node_api import NodeApi
 from kubesim.types import Object
 
 READY_STATUS = {"conditions": [{"type": "Ready", "status": "True"}]}
@@ -42,37 +39,39 @@ class DirectControllers:
         self._api = api
         self._store = store
         self._kubelets = kubelets
+        self._tainted: set[str] = set()  # the nodes that are tainted or deleted, or were until a moment ago
         view = cast("contract.View", self)
         controller = NodeLifecycleController()
-        lifecycle = _Worker(api.kernel, controller, view, self._send)
+        new_worker = partial(ControllerWorker, api.kernel, view=self, requeue_type=contract.Requeue, busy_ns=BUSY_NS)
+        lifecycle = new_worker(controller)
         controller.use_queue(lifecycle.queue.add)
-        self._eviction = _Worker(api.kernel, TaintEvictionController(), view, self._send)
-        self._collector = _Worker(api.kernel, PodGarbageCollector(), view, self._send)
+        self._eviction = new_worker(TaintEvictionController())
+        self._collector = new_worker(PodGarbageCollector())
         for name in api.nodes.seen:  # the controller counts the healthy nodes of each zone
-            lifecycle.controller.reconcile(name, view, api.kernel.now_ns)
+            controller.reconcile(name, view, api.kernel.now_ns)
         api.leases.handlers.append(partial(lifecycle.enqueue, LEASES))
-        api.nodes.handlers += [partial(lifecycle.enqueue, "nodes"), partial(self._eviction.enqueue, "nodes"), self._on_node]
+        api.nodes.handlers.extend([partial(lifecycle.enqueue, "nodes"), self._on_node])
         kubelets.on_pod = self._on_pod
 
     def _on_node(self, old: Object | None, new: Object | None) -> None:
-        """Keep ``kubelets.tainted_nodes`` up to date. ``_on_pod`` is called only for Pods on these nodes, which are tainted or deleted."""
+        """Handle a change of taints. ``_on_pod`` is called only for the Pods on nodes that are tainted or deleted."""
+        if old is not None and new is not None and old["spec"] is new["spec"]:
+            return
+        self._eviction.enqueue("nodes", old, new)
         name = name_of(new or old or {})
-        number = self._store.log.node_numbers[name]
-        if self._loses_pods(name):
-            self._kubelets.tainted_nodes.add(number)
-        elif number in self._kubelets.tainted_nodes:
+        if _loses_pods(new):
+            self._tainted.add(name)
+            self._kubelets.set_tainted(name, True)
+        elif name in self._tainted:
             # The end of a Pod may still be in transit. If the controller missed it, the timer of its eviction would prolong the run.
             self._api.kernel.after(self._api.latency_ns, self._forget_taints, name, priority=PRIORITY_BACKGROUND)
         if new is None:
             self._collector.enqueue("nodes", old, new)
 
-    def _loses_pods(self, node_name: str) -> bool:
-        node = self._api.nodes.seen.get(node_name)
-        return node is None or bool(no_execute_taints(node))
-
     def _forget_taints(self, node_name: str) -> None:
-        if not self._loses_pods(node_name):
-            self._kubelets.tainted_nodes.discard(self._store.log.node_numbers[node_name])
+        if not _loses_pods(self._api.nodes.seen.get(node_name)):
+            self._tainted.discard(node_name)
+            self._kubelets.set_tainted(node_name, False)
 
     def _on_pod(self, attempt: Attempt) -> None:
         """Queue a Pod that was bound to, or has ended on, a tainted or deleted node."""
@@ -109,7 +108,7 @@ class DirectControllers:
         """Return the keys of the Pods on a node, as far as the watch has delivered their bindings."""
         return [str(attempt.number) for attempt in self._store.log.on_node(node) if attempt.is_seen_bound]
 
-    def _send(self, request: Request) -> bool:
+    def send(self, request: Request) -> bool:
         """Carry out a request. Return False for a conflict, or if the Node is gone."""
         if request.resource == "pods":
             attempt = self._store.log.attempt(request.name)
@@ -122,62 +121,21 @@ class DirectControllers:
         # The request is for a Node. As in an apiserver, a resourceVersion in it must be the current one.
         if stored is None or request.obj["metadata"].get("resourceVersion") not in (None, stored["metadata"]["resourceVersion"]):
             return False
-        self._api.nodes.write(request.obj if request.verb == "update" else apply_merge_patch(stored, request.obj))
+        self._api.nodes.write(request.name, request.obj if request.verb == "update" else apply_merge_patch(stored, request.obj))
         return True
 
+    def inner_actions(self, action: contract.Action) -> Iterable[contract.Action]:
+        """Return the actions inside a ``RequestBatch`` or a ``contract.Attempt`` (actions with error handling, not a Pod's attempt).
 
-class _Worker:
-    """One controller with its work queue. ``send`` carries out a request, and returns whether it succeeded."""
-
-    def __init__(self, kernel: Kernel, controller: contract.Controller, view: contract.View, send: Callable[[Request], bool]) -> None:
-        self._kernel = kernel
-        self.controller = controller
-        self._view = view
-        self._send = send
-        self._wakeup = Wakeup(kernel, self._process)
-        self.queue = WorkQueue(kernel, self._wakeup.set)
-
-    def enqueue(self, resource: str, old: Object | None, new: Object | None) -> None:
-        for key in self.controller.watches[resource](self._view, old, new):
-            self.queue.add(key)
-
-    def _process(self) -> None:
-        """Reconcile as many keys as are queued now. Keys that are added meanwhile wait for the next wakeup."""
-        for _ in range(len(self.queue)):
-            self._reconcile(self.queue.get())
-        if len(self.queue):
-            self._wakeup.set()
-
-    def _reconcile(self, key: str) -> None:
-        """Reconcile one key and send its requests. Requeue the key as the controller asks, or with a back-off after a failure."""
-        result = self.controller.reconcile(key, self._view, self._kernel.now_ns)
-        actions = list(_flattened(result.actions))
-        requests = [action for action in actions if isinstance(action, Request)]
-        requeues = [action for action in actions if isinstance(action, contract.Requeue)]
-        requeue = requeues[-1] if requeues else contract.Requeue(result.requeue_after_ns, result.is_background)
-        if all(map(self._send, requests)):
-            self.queue.forget(key)
-            self.queue.set_after(key, requeue.delay_ns, requeue.is_background)
-        else:
-            self.queue.add_rate_limited(key, *self.controller.back_off_ns)
-        if requests:  # in a cluster, the key stays busy until the requests have been answered
-            self._kernel.after(BUSY_NS, self.queue.done, key)
-        else:
-            self.queue.done(key)
+        Their error handling is dropped, since no write of a Pod fails here. The exception is the GET with which the garbage collector
+        confirms that a Node is gone: it always gets NotFound. Events are dropped too.
+        """
+        if not isinstance(action, contract.RequestBatch):
+            return action.actions if isinstance(action, contract.Attempt) else ()
+        if action.expected and action.on_failure:  # that GET
+            return action.on_failure(not_found("nodes", action.requests[0].name))
+        return action.requests
 
 
-def _flattened(actions: Iterable[contract.Action]) -> Iterator[contract.Action]:
-    """Yield the actions inside each ``RequestBatch`` and ``contract.Attempt`` (actions with error handling, not a Pod's attempt).
-
-    Their error handling is dropped, since no write of a Pod fails here. The exception is the GET with which the garbage collector confirms
-    that a Node is gone: it always gets NotFound.
-    """
-    for action in actions:
-        if isinstance(action, contract.RequestBatch) and action.expected and action.on_failure:  # that GET
-            yield from _flattened(action.on_failure(not_found("nodes", action.requests[0].name)))
-        elif isinstance(action, contract.RequestBatch):
-            yield from action.requests
-        elif isinstance(action, contract.Attempt):
-            yield from _flattened(action.actions)
-        else:
-            yield action
+def _loses_pods(node: Object | None) -> bool:
+    return node is None or bool(no_execute_taints(node))

@@ -76,7 +76,7 @@ class DirectTarget:
         node = self.kubelets.api.nodes.stored.get(name)
         if node is None or bool(node["spec"].get("unschedulable")) == is_unschedulable:
             return False
-        self.kubelets.api.nodes.write({**node, "spec": {**node["spec"], "unschedulable": is_unschedulable}})
+        self.kubelets.api.nodes.write(name, {**node, "spec": {**node["spec"], "unschedulable": is_unschedulable}})
         return True
 
     def evictions(self, node_name: str) -> list[Eviction]:

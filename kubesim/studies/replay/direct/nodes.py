@@ -10,6 +10,7 @@ controller to regard it as renewed. At a power failure, the annotation is replac
 from collections.abc import Callable, Sequence
 
 from kubesim._core.replay.kubelets import DirectKubelets
+from kubesim._core.replay.node_api import NodeApi
 from kubesim._core.replay.store import DirectPodStore
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import name_of, with_metadata
@@ -23,7 +24,6 @@ from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.kubelet.node_conditions import with_ready_conditions
 from kubesim.kubelet.registration import complete_node
 from kubesim.studies.replay.direct.controllers import DirectControllers
-from kubesim.studies.replay.direct.node_api import NodeApi
 from kubesim.types import Object
 
 KUBELET = KubeletConfig()
@@ -65,10 +65,11 @@ class DirectAgent:
         kernel = self._api.kernel
         self.alive = True
         self._boot_ns = kernel.now_ns
-        if not is_true(self.node, "Ready"):
+        node = self.node
+        if not is_true(node, "Ready"):
             # In a cluster, a kubelet that finds its Node NotReady checks it again later. This empty event makes the run last as long.
             kernel.after(KUBELET.node_status_period_ns, lambda: None)
-        self._api.nodes.write({**self.node, "status": with_ready_conditions(self.node["status"], kernel.now_ns)})
+        self._api.nodes.write(self.name, {**node, "status": with_ready_conditions(node["status"], kernel.now_ns)})
         self._write_lease(RENEWING, renew_ns=kernel.now_ns)
         self._kubelets.power_on(self.name)
 
@@ -76,7 +77,13 @@ class DirectAgent:
         """Do nothing, because no fault of direct mode disconnects a node."""
 
     def _write_lease(self, annotations: Object, renew_ns: int) -> None:
-        self._api.leases.write({**_lease(self.name, annotations), "spec": {"renewTime": format_micro_time(renew_ns)}})
+        lease = _lease(self.name, annotations)
+        lease["spec"] = {"renewTime": format_micro_time(renew_ns)}
+        self._api.leases.write(_lease_key(self.name), lease)
+
+
+def _lease_key(name: str) -> str:
+    return f"{LEASE_NAMESPACE}/{name}"
 
 
 def _lease(name: str, annotations: Object) -> Object:
@@ -92,11 +99,13 @@ class DirectNodes:
     def __init__(self, config: ClusterConfig, store: DirectPodStore, kubelets: DirectKubelets, nodes: Sequence[Object]) -> None:
         self._log = store.log
         self._kubelets = kubelets
-        stored = [with_metadata(node, creationTimestamp=format_time(config.start_ns)) for node in nodes]
-        leases = [_lease(name_of(node), RENEWING) for node in nodes]
+        created = format_time(config.start_ns)
+        stored = {name_of(node): with_metadata(node, creationTimestamp=created, resourceVersion="0") for node in nodes}
+        first_lease = with_metadata(_lease("", RENEWING), resourceVersion="0")  # all share it, since only a change needs the name
+        leases = dict.fromkeys(map(_lease_key, stored), first_lease)
         self.api = NodeApi(store.steps.kernel, store.watch, config.watch_latency_ns, stored, leases)
         DirectControllers(self.api, store, kubelets)  # they register themselves
-        self.nodes = {name: DirectAgent(name, self.api, kubelets, config.start_ns) for name in map(name_of, nodes)}
+        self.nodes = {name: DirectAgent(name, self.api, kubelets, config.start_ns) for name in stored}
         self.on_added: list[Callable[[DirectAgent], object]] = []
 
     def add(self, node: Object) -> None:
@@ -106,8 +115,8 @@ class DirectNodes:
         # A node's serial number determines its address and its Pod CIDR. The numbers start again when the CIDRs are used up.
         node = complete_node(node, self._log.add_node(name) % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, now_ns)
         spec = {**node["spec"], "taints": [*node["spec"].get("taints", ()), NOT_READY]}
-        self.api.nodes.write({**with_metadata(node, creationTimestamp=format_time(now_ns)), "spec": spec})
-        self.api.leases.write(_lease(name, RENEWING))
+        self.api.nodes.write(name, {**with_metadata(node, creationTimestamp=format_time(now_ns)), "spec": spec})
+        self.api.leases.write(_lease_key(name), _lease(name, RENEWING))
         agent = self.nodes[name] = DirectAgent(name, self.api, self._kubelets, now_ns)
         for listener in list(self.on_added):
             listener(agent)
@@ -116,4 +125,4 @@ class DirectNodes:
         """Power a node off, and delete its Node. Its Pods stay."""
         self.nodes.pop(name).fail()
         self.api.nodes.delete(name)
-        self.api.leases.delete(f"{LEASE_NAMESPACE}/{name}")
+        self.api.leases.delete(_lease_key(name))

@@ -246,7 +246,9 @@ def record_node(states: list[NodeState], node: Object | None, now_ns: int) -> No
     """Add a state to a node's history if the node is new, is deleted (None), or has changed its readiness."""
     is_ready = node is not None and is_true(node, "Ready")
     if not states or node is None or states[-1].ready != is_ready:
-        states.append(NodeState(now_ns, node, is_ready))
+        # The results read only labels and resources, which never change. Keeping each version would burden the garbage collector.
+        known_node = states[-1].node if states and node else None
+        states.append(NodeState(now_ns, known_node or node, is_ready))
 
 
 def origin_ns_of(config: ClusterConfig) -> int:
