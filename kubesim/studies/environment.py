@@ -137,14 +137,14 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         for _ in range(EPISODE_DRAWS_MAX if is_random else 1):
             workload = replay._run.workload if self.__draw is None else replay._runs.read(_drawn(self.__draw, self.np_random))
             jobs = None if self.__episode_jobs is None else self.__draw_slice(_job_count(workload), int(self.__episode_jobs))
-            replay._change(replay._reset, workload, seed, jobs)
+            replay._kubesim_change(replay._reset, workload, seed, jobs)
             if not replay._kubesim_decision_run().has_ended:
                 self.__follow_replay()
                 self.replay._kubesim_warnings.give(skipped_warnings)
                 return jobs
-            skipped_warnings += replay._read("results").warnings
+            skipped_warnings += replay._kubesim_read("results").warnings
         problem = "the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until"
-        raise ValueError("\n  ".join([problem, *replay._read("results").warnings]))
+        raise ValueError("\n  ".join([problem, *replay._kubesim_read("results").warnings]))
 
     def __draw_slice(self, job_count: int, wanted_count: int) -> slice:
         count = min(wanted_count, job_count)

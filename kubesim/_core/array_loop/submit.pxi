@@ -208,15 +208,15 @@ cdef class ReplayCalls:
     cdef OpenLoop open_run      # the same run if it takes jobs, else None
     cdef PyThreadState *caller  # the thread whose call has yet to return, or NULL
 
-    def _hold(self, run):
+    def _kubesim_hold(self, run):
         self._run = run
         self.open_run = run if isinstance(run, OpenLoop) else None
 
     @property
-    def _is_in_call(self):
+    def _kubesim_is_in_call(self):
         return self.caller != NULL
 
-    def _change(self, function, *arguments):
+    def _kubesim_change(self, function, *arguments):
         """Return ``function(*arguments)``, which may replace the run."""
         check_unused(self)
         self.caller = PyThreadState_Get()
@@ -225,7 +225,7 @@ cdef class ReplayCalls:
         finally:
             self.caller = NULL
 
-    def _read(self, str method, *arguments):
+    def _kubesim_read(self, str method, *arguments):
         """Call a method of the run that only reads it. A function that the replay calls may do so too."""
         cdef PyThreadState *outer_caller = self.caller
         begin_reading(self)
@@ -234,7 +234,7 @@ cdef class ReplayCalls:
         finally:
             self.caller = outer_caller
 
-    def _step(self, choice):
+    def _kubesim_step(self, choice):
         if self.open_run is not None:
             raise RuntimeError("a replay with decisions=None has no decision to make; call advance, job, free or results")
         check_unused(self)

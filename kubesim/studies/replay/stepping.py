@@ -103,7 +103,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
         if decisions is None:
             named_owners = check_options(settings)
             self._runs = RunFactory(settings)
-            self._hold(OpenRun(LoopFactory(self._runs, self.__workload_of(trace), named_owners), seed))
+            self._kubesim_hold(OpenRun(LoopFactory(self._runs, self.__workload_of(trace), named_owners), seed))
             self.__warn_of_input()
             return
         if _is_empty(trace):
@@ -115,7 +115,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
         queue = config.queue if isinstance(config, ReplayConfig) else None
         if decisions in (JOB, BOTH) and (not isinstance(queue, BatchQueue) or queue.suspend):
             raise ValueError(f'decisions="{decisions}" needs a batch queue without suspend; expected a queue such as "fifo"')
-        self._hold(DecisionRun(self._runs, decisions, workload, seed))
+        self._kubesim_hold(DecisionRun(self._runs, decisions, workload, seed))
 
     def __repr__(self) -> str:
         return f"<SteppedReplay of {self._run.pod_count:,} Pods at {self.time:g} s>"
@@ -133,7 +133,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
         """Return another replay of this trace. The two share their options, and the engines of the runs that have ended."""
         other = type(self).__new__(type(self))
         vars(other).update(vars(self))
-        other._hold(self._run.next_run(self._run.workload, self._run.seed, None))
+        other._kubesim_hold(self._run.next_run(self._run.workload, self._run.seed, None))
         return other
 
     def _reseed(self, seed: int) -> None:
@@ -146,7 +146,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
 
     def _branch_obstacle(self) -> str:
         is_interrupted = isinstance(self._run, OpenRun) and (self._run.is_advancing or self._run.is_changing)
-        return "it is in the middle of an event" if self._is_in_call or is_interrupted else super()._branch_obstacle()
+        return "it is in the middle of an event" if self._kubesim_is_in_call or is_interrupted else super()._branch_obstacle()
 
     @property
     def whole_trace(self) -> Trace:
@@ -174,14 +174,14 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
 
         With ``decisions=None``, it is a copy with all submitted jobs, in order of arrival.
         """
-        return self._read("trace")
+        return self._kubesim_read("trace")
 
     @property
     def table(self) -> NodeTable:
         """The scheduler's arrays of node resources, with one row per node. They are valid until the next ``reset``."""
         run = self._kubesim_decision_run("table")
         if isinstance(run.player, ArrayPlayer):
-            self._change(run.move_to_general_loop, run.player)
+            self._kubesim_change(run.move_to_general_loop, run.player)
         run.note_shown_table()
         return run.player.engine.node_table()
 
@@ -189,7 +189,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
         """Return what each node has free of a resource, as ``Decision.free`` does. This needs ``decisions=None``."""
         if not self.__takes_jobs:
             raise RuntimeError("only a replay with decisions=None has free")
-        return self._read("free", resource)
+        return self._kubesim_read("free", resource)
 
     @property
     def decision(self) -> Asked | None:
@@ -208,7 +208,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
             ValueError: For bad input. The current run can go on.
             RuntimeError: The replay is running: the call comes from one of your functions, such as a score, or from a second thread.
         """
-        self._change(self._reset, self._run.workload if trace is None else self.__workload_of(trace), seed, jobs)
+        self._kubesim_change(self._reset, self._run.workload if trace is None else self.__workload_of(trace), seed, jobs)
         self.__warn_of_input()
         return self._run.decision  # type: ignore[return-value]
 
@@ -220,7 +220,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
     def _reset(self, workload: Workload, seed: SupportsIndex | None, jobs: slice | None) -> None:
         previous: Any = self._run
         run = previous.next_run(workload, previous.seed if seed is None else seed, jobs)
-        self._hold(run)
+        self._kubesim_hold(run)
         run.succeed(previous)
 
     def step(self, row: SupportsIndex | Literal["wait"] | Answer = None) -> Asked | None:
@@ -235,11 +235,11 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
             ValueError: The choice is not feasible. The decision can be made again.
             RuntimeError: There is no current decision.
         """
-        return self._step(row)
+        return self._kubesim_step(row)
 
     def results(self) -> Results:
         """Return the results of the run so far. Of all runs' warnings with the same cause, only the first is issued."""
-        results: Results = self._read("results")
+        results: Results = self._kubesim_read("results")
         self._kubesim_warnings.give(results._coded_warnings)
         return results
 
