@@ -1,6 +1,6 @@
 """Make the plan of a queue that suspends jobs, at a cost that depends on the waiting jobs, and not on the running ones or the nodes.
 
-The reference is ``Plan`` in suspending.pyx, which explains the rules and the terms. It goes through all running units, but one can become a
+The reference is plan.pxi; suspending.pyx explains the rules and the terms. A ``Plan`` goes through all running units, but one can become a
 victim only if an earlier unit has claimed its room. So this plan goes through the waiting units and the units that they *displace*, and
 asks a ``ResidentIndex`` for the nodes. A displaced unit may still keep running, if a victim before it frees more than was claimed.
 
