@@ -310,8 +310,11 @@ def late_job(scene, rng):
 
 
 def jobs_that_fit_nowhere(scene, rng):
-    """Without a batch queue, such a job would hold its quota, as in Kueue. And its retries would shift those of other Pods."""
-    if not queue_of(scene):
+    """Without a batch queue, such a job would hold its quota, as in Kueue. And its retries would shift those of other Pods.
+
+    Its pending Pods are written, and a write begins a delivery that takes the writes of the next latency along.
+    """
+    if not queue_of(scene) or scene.options.get("watch_latency") == "1s":  # the scenes have no other write within a millisecond
         return None
     for other in rng.choices(scene.jobs, k=3):
         cells = rng.choice([{"memory_gib": 999}, {"cpu": 100}, {"node_selector": "pool=none"}])
@@ -573,8 +576,7 @@ def other_version(scene, rng):
 
 
 # An autoscaler sees every node and every pending Pod, groups the Pods by their selectors, ignores those of a priority below -10, and has
-# pools that no change adapts. With a latency, a write shares its delivery with the next ones, and a filter that refuses a node lets a job
-# start only once the scheduler has seen an end.
+# pools that no change adapts. With a latency, a write shares its delivery with the next ones.
 CHANGES = [
     Change(early_fault, "faults", 3),
     Change(late_fault, "faults", 2),
