@@ -4,7 +4,7 @@ Each user thinks, sends a request to a first-in, first-out queue, and waits for 
 started in time. A hedged request gets a copy after a delay, and the loser is cancelled.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from heapq import heappop, heappush
 from math import inf
@@ -14,8 +14,9 @@ import numpy as np
 
 import kubesim
 from bench.figures import figure
-from bench.rounds import alternate, median_round, ratio_text, timed_call
+from bench.rounds import Seconds, alternate, median_round, ratio_text, timed_call
 
+REQUEST_COUNT = 30_000
 USER_COUNT = 100
 SERVERS = 40
 PATIENCE = 45
@@ -84,25 +85,31 @@ def hedged_ends(requests: Requests) -> Ends:
     return ends
 
 
-def row(workload: str, ours: Callable[[], Ends], theirs: Callable[[], Ends], rounds: int) -> str:
-    """Check that both give the same ends, and return a row of a table with their times."""
+def seconds_of(ours: Callable[[], Ends], theirs: Callable[[], Ends], rounds: int) -> tuple[Seconds, str, Seconds]:
+    """Check that both give the same ends. Return kubesim's times, the peer and its times."""
     calls = alternate({"ours": partial(timed_call, ours), "theirs": partial(timed_call, theirs)}, rounds)
     (our_ends, *_), our_seconds = zip(*calls["ours"])
     (their_ends, *_), their_seconds = zip(*calls["theirs"])
     np.testing.assert_allclose(our_ends, their_ends, rtol=0, atol=1e-6)
-    our_ms, their_ms = (figure(1e3 * seconds) for seconds in median_round(our_seconds, their_seconds))
-    return f"| {workload} | {our_ms} ms | SimPy | {their_ms} ms | {ratio_text(our_seconds, their_seconds)} |"
+    return our_seconds, "SimPy", their_seconds
 
 
-@click.command()
-@click.option("--requests", "count", type=click.IntRange(USER_COUNT), default=30_000, show_default=True, help="Of all users together.")
-@click.option("--rounds", type=click.IntRange(1), default=5, show_default=True, help="The round with the median ratio is printed.")
-def main(count: int, rounds: int) -> None:
-    """Print a row for each kind of user."""
+def measure(count: int, rounds: int) -> Iterator[tuple[str, Seconds, str, Seconds]]:
+    """For each kind of user, yield the workload, its times, the peer and its times."""
     from bench.peers import simpy_users
 
     requests = draw_requests(count)
     impatient = partial(simpy_users.impatient_ends, requests, SERVERS, PATIENCE)
-    click.echo(row(f"{count:,} requests of impatient users", partial(impatient_ends, requests), impatient, rounds))
+    yield f"{count:,} requests of impatient users", *seconds_of(partial(impatient_ends, requests), impatient, rounds)
     hedged = partial(simpy_users.hedged_ends, requests, SERVERS, HEDGE_DELAY)
-    click.echo(row(f"{count:,} hedged requests", partial(hedged_ends, requests), hedged, rounds))
+    yield f"{count:,} hedged requests", *seconds_of(partial(hedged_ends, requests), hedged, rounds)
+
+
+@click.command()
+@click.option("--requests", "count", type=click.IntRange(USER_COUNT), default=REQUEST_COUNT, show_default=True, help="Of all users.")
+@click.option("--rounds", type=click.IntRange(1), default=5, show_default=True, help="The round with the median ratio is printed.")
+def main(count: int, rounds: int) -> None:
+    """Print a row for each kind of user."""
+    for workload, ours, peer, theirs in measure(count, rounds):
+        our_ms, their_ms = (figure(1e3 * seconds) for seconds in median_round(ours, theirs))
+        click.echo(f"| {workload} | {our_ms} ms | {peer} | {their_ms} ms | {ratio_text(ours, theirs)} |")

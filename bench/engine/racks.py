@@ -12,6 +12,8 @@ from bench.figures import figure
 from bench.peers.rack_loop import RACK_SIZE, Jobs, backfill_starts
 from bench.rounds import Seconds, alternate, median_round, ratio_text, timed_call
 
+JOB_COUNT = 3000
+RACK_COUNT = 56
 LOAD = 0.85  # of the nodes, with Poisson arrivals
 SEGMENT_MAX = 16
 PEER = "Plain loop with a count for each rack"
@@ -37,8 +39,9 @@ def replayed_starts(jobs: Jobs, rack_count: int, topology: str) -> Any:
     return kubesim.replay(table, nodes, queue="backfill", tie_break="first").jobs.array("started")
 
 
-def measure(job_count: int, rack_count: int, rounds: int) -> Iterator[tuple[Seconds, str, Seconds]]:
-    """Yield kubesim's times, a peer and its times. Raises AssertionError if the plain loop starts a job at another time."""
+def measure(job_count: int, rack_count: int, rounds: int) -> Iterator[tuple[str, Seconds, str, Seconds]]:
+    """Yield the workload, its times, a peer and its times. Raises AssertionError if the plain loop starts a job at another time."""
+    workload = f"{job_count:,} gangs in segments on {RACK_SIZE * rack_count:,} nodes, with `backfill`"
     jobs = draw_jobs(job_count, rack_count)
     contenders = {
         "ours": partial(replayed_starts, jobs, rack_count, f"rack:{SEGMENT_MAX}"),
@@ -49,16 +52,15 @@ def measure(job_count: int, rack_count: int, rounds: int) -> Iterator[tuple[Seco
     assert np.array_equal(timed["ours"][0][0], timed[PEER][0][0]), "the plain loop has other starts"
     seconds = {name: [each for _, each in results] for name, results in timed.items()}
     for peer in (PEER, UNCONSTRAINED):
-        yield seconds["ours"], peer, seconds[peer]
+        yield workload, seconds["ours"], peer, seconds[peer]
 
 
 @click.command()
-@click.option("--jobs", type=click.IntRange(1), default=3000, show_default=True)
-@click.option("--racks", type=click.IntRange(8), default=56, show_default=True, help=f"Each has {RACK_SIZE} nodes.")
+@click.option("--jobs", type=click.IntRange(1), default=JOB_COUNT, show_default=True)
+@click.option("--racks", type=click.IntRange(8), default=RACK_COUNT, show_default=True, help=f"Each has {RACK_SIZE} nodes.")
 @click.option("--rounds", type=click.IntRange(1), default=7, show_default=True, help="The round with the median ratio is printed.")
 def main(jobs: int, racks: int, rounds: int) -> None:
     """Print a row for each peer."""
-    workload = f"{jobs:,} gangs in segments on {RACK_SIZE * racks:,} nodes, with `backfill`"
-    for ours, peer, theirs in measure(jobs, racks, rounds):
+    for workload, ours, peer, theirs in measure(jobs, racks, rounds):
         our_ms, their_ms = (figure(1e3 * seconds) for seconds in median_round(ours, theirs))
         click.echo(f"| {workload} | {our_ms} ms | {peer} | {their_ms} ms | {ratio_text(ours, theirs)} |")

@@ -26,7 +26,21 @@ from bench.__main__ import median_runs, run_in_child
 from bench.cluster import selected_reads
 from bench.cluster.inputs import owned_applications
 from bench.cluster.workloads import WORKLOADS
-from bench.engine import episodes, failures, fair_share, large_replay, philly, plugins, real_scheduler, replay, scores, studies, submissions
+from bench.engine import (
+    cancelling,
+    episodes,
+    failures,
+    fair_share,
+    large_replay,
+    philly,
+    plugins,
+    racks,
+    real_scheduler,
+    replay,
+    scores,
+    studies,
+    submissions,
+)
 from bench.etcd import etcd_puts, job_queue, quorum, store
 from bench.figures import figure, markdown
 from bench.peers.control_plane import missing_binaries
@@ -160,6 +174,10 @@ def engine_rows(scale: float, openb: Path, philly_trace: Path | None) -> Iterato
     for measured in fair_share.measure(scale, SHORT_ROUNDS):
         yield compared(*measured)
     yield compared(*submissions.measure(scale, SHORT_ROUNDS))
+    for measured in cancelling.measure(round(cancelling.REQUEST_COUNT * scale), SHORT_ROUNDS):
+        yield compared(*measured)
+    for measured in racks.measure(round(racks.JOB_COUNT * scale), racks.RACK_COUNT, SHORT_ROUNDS):
+        yield compared(*measured)
 
     # "sync" is Gymnasium's wrapper around single environments, and "vector_entry_point" is kubesim's own vector environment.
     seconds = episodes.decision_seconds(env_count=64, job_count=100, rounds=SHORT_ROUNDS)
