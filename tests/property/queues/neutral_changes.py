@@ -576,7 +576,8 @@ def other_version(scene, rng):
 
 
 # An autoscaler sees every node and every pending Pod, groups the Pods by their selectors, ignores those of a priority below -10, and has
-# pools that no change adapts. With a latency, a write shares its delivery with the next ones.
+# pools that no change adapts. Its random choices depend on the seed and the time.
+# With a latency, a write shares its delivery with the next ones.
 CHANGES = [
     Change(early_fault, "faults", 3),
     Change(late_fault, "faults", 2),
@@ -608,7 +609,7 @@ CHANGES = [
     Change(job_cancelled_on_arrival, "trace"),
     Change(gangs_of_one, "trace"),
     Change(separate_jobs, "trace", 3),
-    Change(shifted, "trace", 0.5),
+    Change(shifted, "trace", 0.5, unless="autoscaler"),
     Change(stretched, "trace BatchQueue.interval BatchQueue.half_life", 0.5, unless="autoscaler watch_latency"),
     Change(doubled_amounts, "trace nodes quotas", 0.5, unless="autoscaler"),
     Change(twice_the_load_of_half, "load", 0.3),
@@ -626,7 +627,7 @@ CHANGES = [
     Change(share_of_one_owner, "queue BatchQueue.rank BatchQueue.weights BatchQueue.half_life"),
     Change(blocking_beside_backfill, "BatchQueue.blocking", 0.3),
     Change(resume_cost_for_restart_cost, "BatchQueue.resume_cost"),
-    Change(other_seed, "seed", 0.3),
+    Change(other_seed, "seed", 0.3, unless="autoscaler"),
     Change(other_ties_on_one_node, "tie_break", 0.3),
     Change(other_version, "kubernetes_version", 0.3),
     setting(0.3, scheduler_config={"percentageOfNodesToScore": 100}),
