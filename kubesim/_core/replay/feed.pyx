@@ -245,6 +245,8 @@ cdef class TraceFeed(JobFeed):
             self.progress.stop(pod)
         else:
             self.progress.crash(pod)  # the work since the last checkpoint is lost
+            if self.cancel_timers is not None and is_overdue(self, job):  # it was spared, since it seemed to complete in that instant
+                self.cancel_timers.set(job, self.kernel.now_ns)
         for callback in self.on_end:
             callback(pod, state)
         if self.gang_J[job]:
@@ -306,6 +308,11 @@ cdef inline int admit_arrivals(TraceFeed feed) except -1:
 
 cdef inline bint is_cancelled(TraceFeed feed, Py_ssize_t job) except -1:
     return len(feed.cancelled) > 0 and job in feed.cancelled
+
+
+cdef bint is_overdue(TraceFeed feed, Py_ssize_t job) noexcept:
+    cdef int64_t after_ns = feed.cancel_after_ns_J[job]
+    return after_ns != NEVER and feed.origin_ns + feed.arrival_ns_J[job] + after_ns <= feed.kernel.now_ns
 
 
 cdef int schedule_cancellation(TraceFeed feed, Py_ssize_t job) except -1:

@@ -52,6 +52,7 @@ def check_loops(seed):
 
 def check_modes(seed):
     scene = draw_scene(seed)
+    scene.options.pop("watch_latency", None)  # direct mode refuses it
     direct, cluster = (kubesim.replay(scene.jobs, scene.nodes, mode=mode, **scene.options) for mode in ("direct", "cluster"))
     assert_equal_results(direct, cluster)
 
@@ -71,6 +72,10 @@ def check_long_queue(seed):
 @for_seeds(15)
 def test_the_two_loops_are_equal(seed):
     check_loops(seed)
+
+
+def test_a_job_that_is_evicted_as_it_completes_is_still_cancelled():
+    check_loops(309963925)
 
 
 @for_seeds(5)
