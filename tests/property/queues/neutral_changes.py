@@ -628,7 +628,7 @@ CHANGES = [
     Change(blocking_beside_backfill, "BatchQueue.blocking", 0.3),
     Change(resume_cost_for_restart_cost, "BatchQueue.resume_cost"),
     Change(other_seed, "seed", 0.3, unless="autoscaler"),
-    Change(other_ties_on_one_node, "tie_break", 0.3),
+    Change(other_ties_on_one_node, "tie_break", 0.3, unless="autoscaler"),
     Change(other_version, "kubernetes_version", 0.3),
     setting(0.3, scheduler_config={"percentageOfNodesToScore": 100}),
     Change(all_retries, "backlog", 0.5),

@@ -33,6 +33,7 @@ def test_a_change_without_effect_changes_no_run(seed):
         pytest.param(228225985306, "set_start_time", id="the random choices of an autoscaler"),
         pytest.param(228225986248, "late_fault", id="a refused borrower that starts ahead of its own reservation"),
         pytest.param(228225988808, "topology_of_one_domain", id="a filter that still counts a suspended Pod"),
+        pytest.param(894722488166, "share_of_one_owner", id="usage that grows within a decision"),
     ],
 )
 def test_a_rare_scene(seed, name):

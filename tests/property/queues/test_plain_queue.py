@@ -46,6 +46,10 @@ def test_a_job_does_not_wait_for_a_drained_node_that_a_filter_denies_it():
     check_case(draw_case(2002374))
 
 
+def test_a_job_that_can_start_only_by_preempting_endless_pods_reserves_its_quota():
+    check_case(draw_case(276822109791))
+
+
 def with_jobs(case, **fields):
     return case._replace(jobs=[job._replace(**fields) for job in case.jobs])
 

@@ -155,7 +155,7 @@ cdef class LaneOrder(Order):
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
         cdef bint has_usage_changed = self.shares.counts_usage and now_ns != self.shares.now_ns  # only with a latency
-        if has_usage_changed or self.shares.have_nodes_changed:
+        if (has_usage_changed and self.waiting_count > 1) or self.shares.have_nodes_changed:  # usage orders only the owners
             self.begin(now_ns)
             return True
         if not update_held_shares(self, detects_reordering=True):

@@ -19,6 +19,7 @@ from kubesim._core.batch.memory cimport reallocate, zeroed
 from kubesim._core.batch.nodes.final_room cimport room_version
 from kubesim._core.batch.reservations.forecast cimport length_of
 from kubesim._core.batch.reservations.quota_timeline cimport account_of
+from kubesim._core.batch.strategy cimport is_refused
 from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
@@ -177,6 +178,13 @@ cdef int reserve(OwnerHeads self, Py_ssize_t owner) except -1:
     return 0
 
 
+cdef inline bint can_ever_start(OwnerHeads self, Py_ssize_t unit) except -1:
+    """A unit that needs the room of endless Pods can reserve no nodes. It still needs its quota if it may preempt those Pods."""
+    if self.forecast.will_fit(unit):
+        return True
+    return not is_refused(self.forecast.fit, unit) and self.forecast.timeline.final.leaves_chance(unit)
+
+
 cdef int find_reserver(OwnerHeads self, Py_ssize_t owner, Py_ssize_t position) except -1:
     """Search an owner's heap from a position down for a job that can start, and precedes the one found so far."""
     cdef OwnerLine *line = &self.lines[owner]
@@ -186,7 +194,7 @@ cdef int find_reserver(OwnerHeads self, Py_ssize_t owner, Py_ssize_t position) e
     cdef int64_t needed_ns = ENDLESS
     cdef bint is_queued = self.forecast.jobs.queued_J[job] > 0
     cdef bint has_quota = is_queued and self.quota.is_charged(job)  # it then need not reserve any
-    if is_queued and not has_quota and self.forecast.will_fit(self.forecast.jobs.next_queued(job, start=0)):
+    if is_queued and not has_quota and can_ever_start(self, self.forecast.jobs.next_queued(job, start=0)):
         needed_ns = self.forecast.quotas.first_room(job, &self.spare_OK[owner, 0])
     if has_quota or needed_ns != ENDLESS:
         line.reserver = line.heap[position]
