@@ -117,8 +117,8 @@ def own_examples_for_each_parameter(item: pytest.Item) -> Iterator[None]:
         return
     shared_random = core.get_random_for_wrapped_test
 
-    def own_random(test: Any, wrapped_test: Any) -> Random:
-        return Random(f"{shared_random(test, wrapped_test).random()} {item.name}")
+    def own_random(*arguments: Any) -> Random:
+        return Random(f"{shared_random(*arguments).random()} {item.name}")
 
     with patch.object(core, "get_random_for_wrapped_test", own_random):
         yield
