@@ -135,3 +135,18 @@ def test_a_job_that_can_never_start_leaves_the_quota_to_its_owners_next(obstacle
     plugins = [RefuseOne] if obstacle == "filter" else []
     nodes = [{"cpu": 64, "gpu": 1 if obstacle == "nodes" else 2}]
     assert starts(("cpu", "gpu"), rows, nodes, scheduler_plugins=plugins, until="1h", **options)["wide"] == 100
+
+
+def test_fair_share_of_one_owner_keeps_the_reservations_of_a_fixed_order_when_a_score_takes_a_reserved_gpu():
+    nodes = [{"cpu": cpu, "memory_gib": 8 if cpu == 4 else 16, "gpu": 2} for cpu in (6, 4, 4, 4, 4, 6)]
+    rows = [
+        (176, 298, 1, 8, 0.25), (176, 294, 2, 5, 1), (182, 224, 3, 1, 2), (189, 73, 2, 3, 0), (212, 55, 1, 5, 0), (215, 236, 1, 1, 2),
+        (219, 0, 2, 1, 0.75), (229, 22, 2, 1, 0), (230, 250, 1, 1, 0.5), (231, 255, 2, 5, 0), (263, 297, 3, 8, 0), (268, 176, 4, 8, 0),
+    ]  # fmt: skip
+    jobs = [dict(zip(("arrival", "duration", "cpu", "memory_gib", "gpu"), row, strict=True), owner="a") for row in rows]
+
+    def starts_with(rank):
+        queue = kubesim.BatchQueue(rank=rank, backfill="conservative", interval=70)
+        return kubesim.replay(jobs, nodes, queue=queue, score=lambda pod, nodes: nodes.free("gpu"), tie_break="first").jobs["started"]
+
+    assert starts_with("drf") == starts_with(None)

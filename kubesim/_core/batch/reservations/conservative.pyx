@@ -63,7 +63,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
     cdef Timeline timeline
     cdef Rebooking rebooking
     cdef bint needs_round            # the next decision is a round
-    cdef bint is_upset               # a Pod runs where or when it was not expected to, so the next pass drops all reservations
+    cdef bint is_upset               # a Pod runs where or when it was not expected to, so the next decision drops all reservations
     cdef int64_t[::1] since_ns_P     # when each unit got its present state, and so began to wait or to run
     cdef Py_ssize_t started_unit     # the last that has started as planned, or -1
     cdef int64_t first_ns            # no reservation begins before this
@@ -110,7 +110,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
         if self.fit.checks:
             self.rebooking.has_refused = any([self.jobs.queued_J[job] for job in self.fit.model.present.refused])
             self.needs_round |= self.rebooking.has_refused
-        return self.rank_again(now_ns)
+        return self.begin_pass(now_ns, drops_all=self.is_upset)
 
     cdef Detail reserved_detail(self) noexcept:
         cdef bint will_drop_all = self.kept.nodes_version != self.resources.nodes_version
@@ -121,11 +121,14 @@ cdef class ConservativeStrategy(InOrderStrategy):
         return None if first == NULL else (first.unit, first.start_ns, self.kept.rows_of(first))
 
     cdef int rank_again(self, int64_t now_ns) except -1:
+        return self.begin_pass(now_ns, drops_all=False)  # as in a fixed order, an upset counts from the next decision on
+
+    cdef int begin_pass(self, int64_t now_ns, bint drops_all) except -1:
         self.order.begin(now_ns)
         reset_pass(self, now_ns)
         self.kept.follow_nodes()
         self.follow_speeds()
-        if self.is_upset:
+        if drops_all:
             self.is_upset = False
             self.kept.drop_from(0)
         self.needs_round |= self.kept.follow_queue(self.order)
