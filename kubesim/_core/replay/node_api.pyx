@@ -1,10 +1,10 @@
 """Store and watch Nodes and their Leases in a *direct replay*, which runs a trace of jobs without an apiserver.
 
-This is needed only if faults or an autoscaler change the nodes. The timing is that of a watch in a simulated cluster. A write changes
-``stored`` at once. It is sent together with the changes of Pods (see ``PodWatch``), and one watch latency later it reaches ``seen`` and the
-handlers. A ``ControllerWorker`` then reconciles the keys that the change concerns.
+A replay needs this module only if faults or an autoscaler change the nodes. The timing is that of a watch in a simulated cluster. A write
+updates ``WatchedObjects.stored`` immediately. The change is sent together with the changes of Pods (see ``PodWatch``), and one watch
+latency later it reaches ``WatchedObjects.seen`` and the handlers. A ``ControllerWorker`` then reconciles the affected keys.
 
-It is compiled because the failure and the repair of one node take six writes and eight reconciles (``python -m bench failures``).
+This module is compiled because one node's failure and repair take six writes and eight reconciles (``python -m bench failures``).
 """
 
 cimport cython
@@ -21,9 +21,10 @@ cdef class WatchedObjects:
 
     Attributes:
         stored: The objects by key. Each has a ``resourceVersion``, which counts its writes.
-        on_write: Functions that are called with the key and the new object.
-        handlers: Functions that are called with the old and the new object when the watch delivers a change. The object is None before a
-            creation and after a deletion.
+        seen: The objects by key, as the watch has delivered them so far.
+        on_write: Functions that are called during each write with the key and the new object, which is None for a deletion.
+        handlers: Functions that are called with the old and the new object when the watch delivers a change. The old object is None for a
+            creation, and the new object is None for a deletion.
     """
 
     cdef NodeApi api
@@ -71,7 +72,7 @@ cdef class WatchedObjects:
         self.unsent = []
 
     def deliver(self):
-        """Show the batch in transit to the handlers."""
+        """Apply each change in transit to ``seen``, and call the handlers with it."""
         cdef list batch = self.in_transit
         self.in_transit = []
         for key, new in batch:
@@ -90,7 +91,7 @@ cdef class NodeApi:
     cdef readonly int64_t latency_ns
     cdef readonly WatchedObjects nodes, leases
     cdef object pod_watch
-    cdef list changed  # those of the two that have changes to send
+    cdef list changed  # ``nodes``, ``leases`` or both, if they have unsent changes
 
     def __init__(self, EventQueue kernel not None, pod_watch, int64_t latency_ns, dict nodes, dict leases):
         self.kernel = kernel
@@ -118,9 +119,9 @@ cdef class ControllerWorker:
     """One controller with its work queue. ``controllers/manager/contract.py`` defines the actions that a reconcile returns.
 
     Args:
-        view: Is the controller's view. Its ``send(request)`` returns whether a request has succeeded, and its ``inner_actions(action)``
-            what to do for any action that is neither a request nor of ``requeue_type``.
-        busy_ns: For so long after its requests, a key is not reconciled again, as if it waited for their answers.
+        view: The controller's view of the cluster. ``view.send(request)`` sends a request and returns whether it succeeded. If an action is
+            neither a request nor of ``requeue_type``, ``view.inner_actions(action)`` returns the actions to run in its place.
+        busy_ns: After a reconcile sends requests, its key is not reconciled again for this long. This models the wait for the responses.
     """
 
     cdef EventQueue kernel

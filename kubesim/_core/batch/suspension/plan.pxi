@@ -1,7 +1,8 @@
 # Plan which units keep running, start or are suspended in a decision. suspending.pyx includes this file, and has the rules and the terms.
 #
-# Most of a long queue cannot start. So once a few jobs have not fitted in a *partition*, the nodes that a group of jobs may use, the plan
-# summarises what is left there, and skips the waiting jobs that are too large for that.
+# A *partition* is the set of nodes that a group of jobs may use. Most jobs in a long queue cannot start. So after a few jobs fail to fit in
+# a partition, the plan computes a *summary*: upper bounds on the partition's unclaimed capacity. It then rules out the waiting jobs that
+# exceed these bounds, without testing them on the nodes.
 
 cdef enum:
     MISFITS_PER_SUMMARY = 4  # a summary costs about as much as testing this many jobs on the nodes
