@@ -86,8 +86,7 @@ def node(name: str = "node-1", *, labels: Object | None = None, taints: list[Obj
     Applied over an existing Node, it changes only the amounts that you give.
     """
     result: Object = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels or {}}}
-    if taints:
-        result["spec"] = {"taints": taints}
+    result["spec"] = {"taints": taints} if taints else {}  # without a spec, an apply that drops the taints would drop the podCIDR too
     result["status"] = {"capacity": CAPACITY | capacity}
     if defaulted := [resource for resource in CAPACITY if resource not in capacity]:
         result["metadata"]["annotations"] = {DEFAULTED: ",".join(defaulted)}

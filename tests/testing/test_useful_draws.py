@@ -224,6 +224,13 @@ def test_the_draws_of_any_two_strategies_can_be_applied_in_either_order():
                 assert cluster.apply(each)
 
 
+def test_a_node_without_taints_can_be_applied_over_one_with_them():
+    cluster = Cluster(nodes=0)
+    cluster.apply(builders.node("a", taints=[{"key": "dedicated", "effect": "NoSchedule"}]))
+    cluster.apply(builders.node("a"))
+    assert "dedicated" not in str(cluster.get("Node", "a")["spec"])
+
+
 @pytest.mark.parametrize("order", [1, -1])
 def test_an_application_and_a_stateful_set_of_its_name_agree_in_their_claims(order):
     applications = strategies.applications(st.just("a"), namespaces=st.just("default")).map(lambda objects: objects[0])
