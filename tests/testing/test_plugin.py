@@ -178,7 +178,7 @@ def test_a_condition_may_use_the_fixtures_clients(kubesim):
 
 
 def test_a_call_of_the_cluster_changes_threads_once(kubesim):
-    with patch.object(kubesim, "wait", wraps=kubesim.wait) as wait:
+    with patch.object(kubesim, "_run_call", wraps=kubesim._run_call) as run_call:
         assert kubesim.cluster.list("Pod", selector="app=web") == []
         assert kubesim.cluster.now
-    assert wait.call_count == 2
+    assert run_call.call_count == 2

@@ -11,6 +11,7 @@ from random import Random
 from unittest.mock import patch
 
 import pytest
+from hypothesis import example
 
 from kubesim.scheduler import SchedulingEngine
 from kubesim.scheduler.preemption import dry_runs
@@ -168,6 +169,7 @@ def deciding_criteria(expected):
 def test_every_candidate_has_the_victims_and_the_rank_of_the_model():
     reached = Counter()
 
+    @example(seed=273)  # the best node has more victims than another, with a lower sum of priorities; few seeds draw that
     @for_seeds(250)
     def check(seed):
         new, budgets = drawing(seed)([NEW_TASK | {"name": "new"}, BUDGETS])
