@@ -2,7 +2,7 @@
 #
 # The queue needs the GIL. A quota gate has set its callbacks on ``player``, the running ``ArrayLoop``, and a batch queue is called as
 # ``store.batch_queue``. Both keep their timers in ``player.kernel``, the simulation's event queue. Each of them makes or requests a
-# decision, so they can all run after the loop's own events of the same time. Only faults have other events there (faults.pxi).
+# decision, so they all run after the arrivals and ends of the same time. Only faults have other events there (faults.pxi).
 
 # The loop estimates its work in *steps*, to know when to check for signals. One event of the queue counts as this many.
 cdef enum:
@@ -19,6 +19,10 @@ cdef inline int64_t next_decision_ns(JobFeed player) noexcept nogil:
 cdef inline bint is_batch_queue_idle(JobFeed player) noexcept nogil:
     """Return whether the queue has only background events, such as the time slices of jobs that never end."""
     return player.kernel.pending_count == player.kernel.background_count
+
+
+cdef inline bint is_gate_due(JobFeed player, Instant instant) noexcept nogil:
+    return next_decision_ns(player) <= instant.now_ns and player.kernel.heap[0].priority <= PRIORITY_GATE
 
 
 cdef inline bint is_step_due(Store store) noexcept nogil:

@@ -7,7 +7,7 @@
 # 2. The events in ``instant.events``, in the order in which they were scheduled: jobs arrive, the watch sends or delivers writes, the
 #    scheduler wakes, or the feed of jobs is notified that a unit has ended.
 # 3. The kubelets write the statuses of the Pods that have started or exited.
-# 4. Preempted Pods are created again.
+# 4. A quota gate admits jobs, and then preempted Pods are created again.
 # 5. The scheduling queue *flushes*: it retries the Pods that have been unschedulable for too long.
 # 6. A batch queue decides.
 #
@@ -32,9 +32,9 @@ cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
             run_next_event(loop, instant)
         elif loop.kubelets.reports.count:
             loop.kubelets.write_reports()
-        elif loop.feed.resubmission_ns() <= instant.now_ns:
+        elif loop.feed.resubmission_ns() <= instant.now_ns and not is_gate_due(loop, instant):
             loop.feed.resubmit_next()
-        elif loop.scheduler.queue.flush_ns() <= instant.now_ns:
+        elif loop.scheduler.queue.flush_ns() <= instant.now_ns and not is_gate_due(loop, instant):
             loop.scheduler.run_batch()
         elif next_decision_ns(loop) <= instant.now_ns or is_step_due(loop.store):
             if instant.holds_decision:

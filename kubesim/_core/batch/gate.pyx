@@ -8,8 +8,7 @@ cimport cython
 from kubesim._core.batch.orders.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.kernel.event_queue cimport Wakeup
-
-from kubesim._core.batch.dispatcher import PRIORITY_LAST
+from kubesim._core.replay.steps cimport PRIORITY_GATE
 
 
 @cython.final
@@ -22,13 +21,13 @@ cdef class QuotaGate:
     cdef object submit  # creates a job's Pods
     cdef Order order    # the waiting jobs, sorted; its ``job_filter`` makes ``peek`` skip those that the quota does not admit
     cdef Quota quota
-    cdef Wakeup wakeup  # ``set()`` schedules one call of ``_submit_admitted``, after the other events of the current time
+    cdef Wakeup wakeup  # ``set()`` schedules one call of ``_submit_admitted``, after the arrivals and ends of the current time
 
     def __init__(self, feed, Order order not None):
         self.submit = feed.submit
         self.order = order
         self.quota = order.job_filter.quota
-        self.wakeup = Wakeup(feed.kernel, self._submit_admitted, priority=PRIORITY_LAST)
+        self.wakeup = Wakeup(feed.kernel, self._submit_admitted, priority=PRIORITY_GATE)
         feed.gate = self._on_job_arrival
         feed.on_job_end.append(self._on_job_end)
 

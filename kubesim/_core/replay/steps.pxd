@@ -11,6 +11,7 @@ cdef enum:  # the priorities of a replay's events; within an instant, the lowest
     PRIORITY_NORMAL = 0
     PRIORITY_DELETION = 1
     PRIORITY_LATE = 100        # kubelets write their statuses
+    PRIORITY_GATE = 400        # quotas admit jobs; as without quotas, those are created before the next attempts of others
     PRIORITY_RESUBMIT = 500    # the scheduler has by then reacted to the end of the previous attempt
 
 
