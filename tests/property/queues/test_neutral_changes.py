@@ -6,8 +6,10 @@ nobody reaches. scenes.py draws the replays to which they are made, with all que
     python -m tools.tiny_search --neutral-changes --cases 10000    # or --shrink SEED, for the seed of a failure here
 """
 
+from functools import partial
 from inspect import signature
 
+import numpy as np
 import pytest
 
 import kubesim
@@ -43,6 +45,33 @@ def test_a_rare_scene(seed, name):
 def test_a_refused_node_does_not_count_while_the_scheduler_has_yet_to_see_an_end():
     scene = given(draw_scene(364061051), watch_latency="1s")
     check_case(NeutralCase(scene, ("refused_node",), seed=0))
+
+
+@pytest.mark.parametrize("mode", ["auto", "cluster"])
+def test_an_ample_quota_admits_a_follower_before_a_victim_returns(mode):
+    """The first job ends in the very instant in which the victim is created again."""
+    jobs = [
+        {"name": "first", "arrival": 0, "duration": 10, "cpu": 1, "owner": "a"},
+        {"name": "victim", "arrival": 0, "duration": 50, "cpu": 3, "owner": "a"},
+        {"name": "follower", "arrival": 0, "duration": 20, "cpu": 3, "owner": "a", "after": "first"},
+        {"name": "urgent", "arrival": 10, "duration": 5, "cpu": 3, "owner": "a", "priority": 5},
+    ]
+    replay = partial(kubesim.replay, jobs, [{"cpu": 4, "memory_gib": 8}], mode=mode)
+    assert replay(quotas={"a": {"cpu": 99}}).jobs["ended"] == replay().jobs["ended"] == [10.002, 85.007, 35.005, 15.003]
+
+
+def gangs_of_one_owner(count):
+    rng = np.random.default_rng(20270108)
+    times = {"duration": rng.integers(10, 300, count), "arrival": rng.exponential(9, count).cumsum().astype(int)}
+    sizes = {"cpu": rng.choice([1, 2, 4], count), "instances": rng.choice([1, 2, 4], count), "gang": np.ones(count, bool)}
+    return times | sizes | {"owner": np.full(count, "a"), "cancel_after": rng.integers(50, 900, count)}
+
+
+@pytest.mark.slow
+def test_a_new_ranking_in_the_same_order_keeps_the_time_of_a_decision():
+    replay = partial(kubesim.replay, gangs_of_one_owner(1000), [{"count": 12, "cpu": 8, "memory_gib": 64}], watch_latency="1s")
+    ranked = replay(queue=BatchQueue(rank="drf", backfill="conservative"))
+    assert list(ranked.pods) == list(replay(queue="conservative").pods)
 
 
 def test_every_option_has_an_entry():

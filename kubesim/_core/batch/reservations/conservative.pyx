@@ -110,6 +110,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
         if self.fit.checks:
             self.rebooking.has_refused = any([self.jobs.queued_J[job] for job in self.fit.model.present.refused])
             self.needs_round |= self.rebooking.has_refused
+        self.order.begin(now_ns)
         return self.begin_pass(now_ns, drops_all=self.is_upset)
 
     cdef Detail reserved_detail(self) noexcept:
@@ -121,10 +122,11 @@ cdef class ConservativeStrategy(InOrderStrategy):
         return None if first == NULL else (first.unit, first.start_ns, self.kept.rows_of(first))
 
     cdef int rank_again(self, int64_t now_ns) except -1:
-        return self.begin_pass(now_ns, drops_all=False)  # as in a fixed order, an upset counts from the next decision on
+        if not self.order.rank_again(now_ns):  # the pass goes on as in a fixed order, and keeps its time
+            return 0
+        return self.begin_pass(now_ns, drops_all=False)  # an upset counts from the next decision on
 
     cdef int begin_pass(self, int64_t now_ns, bint drops_all) except -1:
-        self.order.begin(now_ns)
         reset_pass(self, now_ns)
         self.kept.follow_nodes()
         self.follow_speeds()
