@@ -1,4 +1,4 @@
-"""A small JSON client of the Kubernetes API for tests, built on the standard library.
+"""A small JSON client of the Kubernetes API for tests, built on ``http.client``.
 
 It exists because the official client takes a second to import, which is too long for a test that runs in a few milliseconds.
 """
@@ -11,6 +11,8 @@ import tempfile
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlsplit
+
+import orjson
 
 from kubesim.api.errors import ApiError
 from kubesim.api.reading.documents import read_documents
@@ -59,7 +61,7 @@ class Client:
     def request(self, method: str, path: str, body: Any = None, content_type: str = "application/json") -> Any:
         """Send a request and return the parsed JSON of the response. Raises ApiError, OSError, http.client.HTTPException."""
         response = self._send(self._connection, method, path, body, content_type)
-        return json.loads(response.read() or b"null")
+        return orjson.loads(response.read() or b"null")
 
     def _send(self, connection: Any, method: str, path: str, body: Any, content_type: str) -> http.client.HTTPResponse:
         headers = self._headers if body is None else {**self._headers, "Content-Type": content_type}
@@ -72,7 +74,7 @@ class Client:
         if response.status >= 400:
             data = response.read()
             try:
-                status = json.loads(data)
+                status = orjson.loads(data)
                 raise ApiError(response.status, status.get("reason", ""), status.get("message", ""), status.get("details") or {})
             except ValueError, AttributeError:
                 raise ApiError(response.status, "", data.decode("utf-8", "replace"), {}) from None
@@ -129,7 +131,7 @@ class Events:
         if not line:
             self.close()
             raise StopIteration
-        event: dict[str, Any] = json.loads(line)
+        event: dict[str, Any] = orjson.loads(line)
         return event
 
     def close(self) -> None:
