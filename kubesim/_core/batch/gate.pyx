@@ -21,12 +21,14 @@ cdef class QuotaGate:
     cdef object submit  # creates a job's Pods
     cdef Order order    # the waiting jobs, sorted; its ``job_filter`` makes ``peek`` skip those that the quota does not admit
     cdef Quota quota
+    cdef list newcomers  # the jobs that have come since the last ``_submit_admitted``, in that order
     cdef Wakeup wakeup  # ``set()`` schedules one call of ``_submit_admitted``, after the arrivals and ends of the current time
 
     def __init__(self, feed, Order order not None):
         self.submit = feed.submit
         self.order = order
         self.quota = order.job_filter.quota
+        self.newcomers = []
         self.wakeup = Wakeup(feed.kernel, self._submit_admitted, priority=PRIORITY_GATE)
         feed.gate = self._on_job_arrival
         feed.on_job_end.append(self._on_job_end)
@@ -34,6 +36,7 @@ cdef class QuotaGate:
     def _on_job_arrival(self, Py_ssize_t job):
         if self.quota.is_possible(job):  # a job that exceeds even an unused quota is never submitted
             self.order.update(job, is_member=True)
+            self.newcomers.append(job)
             self.wakeup.set()
 
     def _on_job_end(self, Py_ssize_t job):
@@ -43,11 +46,27 @@ cdef class QuotaGate:
         self.wakeup.set()
 
     def _submit_admitted(self):
-        cdef Py_ssize_t job
         cdef int may_borrow
         for may_borrow in range(1 + self.quota.borrowing):  # first without borrowing, then with it if it is enabled
-            self.order.job_filter.reset(checks_quota=True, may_borrow=may_borrow)
-            while (job := self.order.peek()) >= 0:  # the first waiting job that the quota admits, or -1
-                self.order.update(job, is_member=False)
-                self.quota.set_charged(job, is_charged=True)
+            for job in self.in_order_of_creation(self.admit(may_borrow)):
                 self.submit(job)
+        self.newcomers.clear()
+
+    cdef list admit(self, bint may_borrow):
+        """Charge the waiting jobs that the quotas admit, and return them."""
+        cdef Py_ssize_t job
+        cdef list admitted = []
+        self.order.job_filter.reset(checks_quota=True, may_borrow=may_borrow)
+        while (job := self.order.peek()) >= 0:
+            self.order.update(job, is_member=False)
+            self.quota.set_charged(job, is_charged=True)
+            admitted.append(job)
+        return admitted
+
+    cdef list in_order_of_creation(self, list admitted):
+        """If none of these jobs has had to wait, order them as without quotas. With ``after``, that need not be the order of arrival."""
+        if not 1 < len(admitted) <= len(self.newcomers):
+            return admitted
+        cdef set admitted_set = set(admitted)
+        cdef list newcomers = [job for job in self.newcomers if job in admitted_set]
+        return newcomers if len(newcomers) == len(admitted) else admitted

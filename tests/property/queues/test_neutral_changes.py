@@ -60,6 +60,18 @@ def test_an_ample_quota_admits_a_follower_before_a_victim_returns(mode):
     assert replay(quotas={"a": {"cpu": 99}}).jobs["ended"] == replay().jobs["ended"] == [10.002, 85.007, 35.005, 15.003]
 
 
+@pytest.mark.parametrize("mode", ["auto", "cluster"])
+def test_an_ample_quota_keeps_the_order_of_two_followers_of_one_instant(mode):
+    jobs = [
+        {"name": "a", "arrival": 0, "duration": 10, "cpu": 2},
+        {"name": "b", "arrival": 1, "duration": 9, "cpu": 2},
+        {"name": "after-b", "arrival": 2, "duration": 5, "cpu": 2, "after": "b"},
+        {"name": "after-a", "arrival": 3, "duration": 5, "cpu": 2, "after": "a"},
+    ]
+    replay = partial(kubesim.replay, [job | {"owner": "x"} for job in jobs], [{"cpu": 4, "memory_gib": 8, "count": 2}], mode=mode)
+    assert list(replay(quotas={"x": {"cpu": 99}}).pods) == list(replay().pods)
+
+
 def gangs_of_one_owner(count):
     rng = np.random.default_rng(20270108)
     times = {"duration": rng.integers(10, 300, count), "arrival": rng.exponential(9, count).cumsum().astype(int)}
