@@ -207,17 +207,17 @@ cdef int lay_out(NodeModel self, Detail detail, list changed_rows) except -1:
         resources.row_P[pod] = row
     resources.is_pooled = detail == SLOTS
     resources.hides_gpus = self.finest == SINGLE_GPUS and detail != SINGLE_GPUS
-    if detail == SLOTS:
+    if changed_rows is None and detail == SLOTS:
         size_NC, allowed_MN = pooled_nodes(resources, self.present.slot_count)
-    else:
-        size_NC = np.asarray(self.present.size_NC)
-        allowed_MN = np.asarray(self.present.allowed_MN)
-    if changed_rows is None:
         resources.lay_out(size_NC, allowed_MN)
+    elif changed_rows is None:
+        resources.lay_out(np.asarray(self.present.size_NC), np.asarray(self.present.allowed_MN))
+    elif detail == SLOTS:
+        resources.change_slots(self.present.slot_count, moves)
     else:
-        resources.change_rows(size_NC, allowed_MN, [0] if detail == SLOTS else changed_rows, moves)
+        resources.change_rows(self.present.size_NC, self.present.allowed_MN, changed_rows)
     if keeps_ends and timeline.row_count == resources.row_count and timeline.width == resources.width:
-        timeline.keep_ends(moves)
+        timeline.keep_ends(moves, range(resources.row_count) if changed_rows is None or detail == SLOTS else changed_rows)
     elif timeline is not None:
         timeline.resize()
     return 0

@@ -85,19 +85,30 @@ cdef class NodeResources:
         for position in range(self.placed_count):
             pod = self.placed[position]
             add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
-        return finish_layout(self, allowed_MN.view(np.uint8))
+        self.allowed_MN = allowed_MN.view(np.uint8)
+        return finish_layout(self, keeps_partitions=False)
 
-    def change_rows(self, int64_t[:, ::1] size_NC, const uint8_t[:, ::1] allowed_MN, list rows, list moves):
-        """Do ``lay_out`` if only these rows have changed. ``moves`` has a pair (Pod, former row) for each Pod that is in another row."""
-        cdef Py_ssize_t row, pod
+    def change_rows(self, int64_t[:, ::1] size_NC, const uint8_t[:, ::1] allowed_MN, list rows):
+        """Do ``lay_out`` if only these rows have changed."""
+        cdef Py_ssize_t row
+        cdef bint keeps_partitions = True
         for row in rows:
             add_scaled(&self.free_NC[row, 0], &self.size_NC[row, 0], -1, self.width)
             add_scaled(&self.free_NC[row, 0], &size_NC[row, 0], 1, self.width)
             memcpy(&self.size_NC[row, 0], &size_NC[row, 0], size_NC.strides[0])
+            keeps_partitions &= self.is_closed(row) or is_listed(self.partitions, allowed_MN, row)
+        self.allowed_MN = allowed_MN
+        finish_layout(self, keeps_partitions)
+
+    def change_slots(self, int64_t slot_count, list moves):
+        """Do ``lay_out`` for the pooled node. ``moves`` has a pair (Pod, former row) for each Pod that is in another row now."""
+        cdef Py_ssize_t row, pod, column = self.resource_count - 1
+        self.free_NC[0, column] += slot_count - self.size_NC[0, column]
+        self.size_NC[0, column] = slot_count
         for pod, row in moves:
             add_scaled(&self.free_NC[row, 0], self.usage_of(pod), 1, self.width)
             add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
-        finish_layout(self, allowed_MN)
+        finish_layout(self, keeps_partitions=True)
 
     def allow_shortcuts(self, Py_ssize_t indexed_nodes_min, int64_t work_allowance, int group_bits):
         """Let the parts of the queue, which must be built afterwards, skip the nodes that cannot matter. That changes no result.
@@ -334,11 +345,20 @@ cdef class NodeResources:
         return 0
 
 
-cdef int finish_layout(NodeResources self, const uint8_t[:, ::1] allowed_MN) except -1:
-    """Take the masks, and drop all that was derived from the former nodes."""
+cdef bint is_listed(Partitions partitions, const uint8_t[:, ::1] allowed_MN, Py_ssize_t row) except -1:
+    """Return whether a node is in exactly the partitions of the masks that allow it."""
+    cdef Py_ssize_t mask, position
+    needed = {partitions.partition_M[mask] for mask in range(allowed_MN.shape[0]) if allowed_MN[mask, row]}
+    return needed == {partitions.by_row[position] for position in range(partitions.start_N[row], partitions.start_N[row + 1])}
+
+
+cdef int finish_layout(NodeResources self, bint keeps_partitions) except -1:
+    """Drop all that was derived from the former nodes."""
     self.known_misfit = -1
-    self.allowed_MN = allowed_MN
-    self.partitions.read(allowed_MN)
+    if keeps_partitions:
+        self.partitions.keep_lists()
+    else:
+        self.partitions.read(self.allowed_MN)
     self.layout_version += 1
     if self.rooms is not None:
         self.domains.layout_version += 1

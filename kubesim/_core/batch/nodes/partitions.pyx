@@ -4,7 +4,7 @@ As in Slurm, a *partition* is a set of nodes with the jobs that wait for them. T
 and the jobs without a selector have another, which overlaps it. When a job ends in pool b, those that wait for pool a need no new test.
 
 A *mask* is the exact set of nodes that one Pod spec allows. Several masks can share a partition, as when their specs differ only in
-priority. The partition then has the nodes of all of them.
+priority. The partition then has the nodes of all of them. It may also keep a node that no mask allows any more, which has no capacity.
 
 A node's *row* is its index. The array suffixes are M masks, N nodes and K partitions.
 """
@@ -51,6 +51,14 @@ cdef class Partitions:
         fill_lists(self, has_KN, row_count)
         find_components(self, row_count)
         return 0
+
+    def keep_lists(self):
+        """Do ``read`` for masks that the lists still suit."""
+        cdef Py_ssize_t partition
+        self.version += 1
+        for partition in range(self.count):
+            self.items[partition].changed_at = self.version
+            self.items[partition].gained_at = self.version
 
 
 cdef int reserve_slots(Partitions self, bytearray has_KN, Py_ssize_t row_count) except -1:

@@ -84,7 +84,7 @@ cdef class Timeline:
             self.add_pod(pod, self.end_ns_P[pod])
         return 0
 
-    def keep_ends(self, list moves):
+    def keep_ends(self, list moves, changed_rows):
         """Do ``resize`` for a layout of the same shape, without adding each Pod again. ``kept_count`` must be 0.
 
         ``moves`` has a pair (Pod, former row) for each Pod that is in another row now.
@@ -94,7 +94,7 @@ cdef class Timeline:
         for pod, row in moves:
             change_node(self, row, self.end_ns_P[pod], self.resources.usage_of(pod), -1)
             change_node(self, self.resources.row_P[pod], self.end_ns_P[pod], self.resources.usage_of(pod), 1)
-        for row in range(self.row_count):
+        for row in changed_rows:
             self.tracks[row].first_ns = ENDLESS
             self.tracks[row].last_ns = 0
             self.tracks[row].emptiness = OUT_OF_DATE
