@@ -59,12 +59,15 @@ cdef class NodeModel:
     cdef bint has_quotas                    # a job may have to wait although not all slots are taken
     cdef public bint is_eager               # that may also turn out in the middle of a decision
     cdef int32_t[::1] real_row_P            # with SLOTS: the node of each Pod that has one
+    cdef bint has_pod_lists                 # with SLOTS, once a single node has changed: the next two arrays list each node's Pods
+    cdef int32_t[::1] first_pod_N, next_pod_P  # -1 ends a list
     cdef NodeResources empty_nodes          # the real nodes without Pods; None until ``fits_empty`` needs them
 
     cdef bint admit(self, Py_ssize_t job) except -1
     cdef bint adapt(self, Detail floor) except -1
     cdef int refine_cheaply(self) except -1
     cdef Py_ssize_t row_for(self, Py_ssize_t pod, Py_ssize_t real_row) noexcept
+    cdef void unlist_pod(self, Py_ssize_t pod) noexcept
     cdef bint fits_empty(self, Py_ssize_t unit) except -1
 
 

@@ -119,7 +119,7 @@ cdef class NodeModel:
         self.is_stale = True
         self.resources.nodes_version += concerns_jobs
         if updates_in_place and needed_detail(self) <= self.detail:
-            lay_out(self, self.detail, changed_rows)
+            update_rows(self, changed_rows)
         elif concerns_jobs:
             self.adapt(floor=self.detail)
         return concerns_jobs
@@ -131,7 +131,7 @@ cdef class NodeModel:
         cdef Detail detail = max(floor, needed_detail(self))
         if detail == self.detail and not self.is_stale:
             return False
-        lay_out(self, detail, changed_rows=None)
+        lay_out(self, detail)
         return True
 
     cdef int refine_cheaply(self) except -1:
@@ -146,7 +146,17 @@ cdef class NodeModel:
         if self.detail != SLOTS:
             return real_row
         self.real_row_P[pod] = real_row
-        return 0 if self.present.slots_N[real_row] else 1
+        if self.has_pod_lists:
+            self.next_pod_P[pod] = self.first_pod_N[real_row]
+            self.first_pod_N[real_row] = pod
+        return pooled_row(self, real_row)
+
+    cdef void unlist_pod(self, Py_ssize_t pod) noexcept:
+        """Take a Pod that leaves its node off that node's list."""
+        cdef int32_t *link = &self.first_pod_N[self.real_row_P[pod]]
+        while link[0] != pod:
+            link = &self.next_pod_P[link[0]]
+        link[0] = self.next_pod_P[pod]
 
     cdef bint fits_empty(self, Py_ssize_t unit) except -1:
         """Do ``NodeResources.fits_empty`` on the real nodes. The unit's job need not be present."""
@@ -182,44 +192,84 @@ cdef inline int test_likeness(NodeModel self) except -1:
     return self.present.test()
 
 
-cdef int lay_out(NodeModel self, Detail detail, list changed_rows) except -1:
-    """Rebuild ``resources`` and the timeline. The latter loses its reservations. Unless None, only ``changed_rows`` are out of date."""
+cdef int lay_out(NodeModel self, Detail detail) except -1:
+    """Rebuild ``resources`` and the timeline. The latter loses its reservations."""
     cdef NodeResources resources = self.resources
-    cdef Timeline timeline = self.timeline
     cdef Py_ssize_t pod, position, row
-    cdef bint keeps_ends = timeline is not None and detail == self.detail and not timeline.kept_count
+    cdef bint has_same_detail = detail == self.detail
     cdef bint has_same_rows = detail != SLOTS and self.detail != SLOTS
-    cdef bint lists_moves = keeps_ends or changed_rows is not None
     cdef list moves = []
     if detail == SLOTS and self.detail != SLOTS:
         self.real_row_P = np.empty(resources.row_P.shape[0], np.int32)
     cdef const int32_t[::1] real_row_P = self.real_row_P if self.detail == SLOTS else resources.row_P
-    cdef Py_ssize_t only_row = changed_rows[0] if changed_rows is not None and len(changed_rows) == 1 else -1
     self.detail = detail
     self.is_stale = False
+    self.has_pod_lists = False
     for position in range(0 if has_same_rows else resources.placed_count):
         pod = resources.placed[position]
-        if only_row >= 0 and real_row_P[pod] != only_row:  # a failure or a repair moves only the Pods of that node
-            continue
         row = self.row_for(pod, real_row_P[pod])
-        if lists_moves and row != resources.row_P[pod]:
+        if has_same_detail and row != resources.row_P[pod]:
             moves.append((pod, resources.row_P[pod]))
         resources.row_P[pod] = row
     resources.is_pooled = detail == SLOTS
     resources.hides_gpus = self.finest == SINGLE_GPUS and detail != SINGLE_GPUS
-    if changed_rows is None and detail == SLOTS:
+    if detail == SLOTS:
         size_NC, allowed_MN = pooled_nodes(resources, self.present.slot_count)
-        resources.lay_out(size_NC, allowed_MN)
-    elif changed_rows is None:
-        resources.lay_out(np.asarray(self.present.size_NC), np.asarray(self.present.allowed_MN))
-    elif detail == SLOTS:
-        resources.change_slots(self.present.slot_count, moves)
     else:
+        size_NC = np.asarray(self.present.size_NC)
+        allowed_MN = np.asarray(self.present.allowed_MN)
+    resources.lay_out(size_NC, allowed_MN)
+    return update_timeline(self, moves, range(resources.row_count) if has_same_detail else None)
+
+
+cdef int update_rows(NodeModel self, list changed_rows) except -1:
+    """Do ``lay_out`` if only these nodes are out of date. The cost does not depend on the other nodes, or on their Pods."""
+    cdef NodeResources resources = self.resources
+    cdef Py_ssize_t pod, row, real_row
+    cdef list moves = []
+    self.is_stale = False
+    if self.detail != SLOTS:
         resources.change_rows(self.present.size_NC, self.present.allowed_MN, changed_rows)
-    if keeps_ends and timeline.row_count == resources.row_count and timeline.width == resources.width:
-        timeline.keep_ends(moves, range(resources.row_count) if changed_rows is None or detail == SLOTS else changed_rows)
-    elif timeline is not None:
-        timeline.resize()
+        return update_timeline(self, moves, changed_rows)
+    if not self.has_pod_lists:
+        list_pods(self)
+    for real_row in changed_rows:
+        row = pooled_row(self, real_row)
+        pod = self.first_pod_N[real_row]
+        while pod >= 0:
+            if row != resources.row_P[pod]:
+                moves.append((pod, resources.row_P[pod]))
+                resources.row_P[pod] = row
+            pod = self.next_pod_P[pod]
+    resources.change_slots(self.present.slot_count, moves)
+    return update_timeline(self, moves, range(resources.row_count))
+
+
+cdef int update_timeline(NodeModel self, list moves, changed_rows) except -1:
+    """Let the timeline follow a new layout. The arguments are those of ``Timeline.keep_ends``, but None asks for a new timeline."""
+    cdef Timeline timeline = self.timeline
+    if timeline is None:
+        return 0
+    cdef bint has_same_shape = timeline.row_count == self.resources.row_count and timeline.width == self.resources.width
+    if changed_rows is None or timeline.kept_count or not has_same_shape:
+        return timeline.resize()
+    timeline.keep_ends(moves, changed_rows)
+    return 0
+
+
+cdef inline Py_ssize_t pooled_row(NodeModel self, Py_ssize_t real_row) noexcept:
+    return 0 if self.present.slots_N[real_row] else 1
+
+
+cdef int list_pods(NodeModel self) except -1:
+    """Begin to keep a list of the Pods on each real node."""
+    cdef Py_ssize_t position, pod
+    self.first_pod_N = np.full(self.present.size_NC.shape[0], -1, np.int32)
+    self.next_pod_P = np.empty(self.real_row_P.shape[0], np.int32)
+    self.has_pod_lists = True
+    for position in range(self.resources.placed_count):
+        pod = self.resources.placed[position]
+        self.row_for(pod, self.real_row_P[pod])
     return 0
 
 
