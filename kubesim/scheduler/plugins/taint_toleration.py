@@ -57,7 +57,7 @@ class Tolerations(NamedTuple):
 
     def intolerable_count(self, taints: tuple[Taint, ...]) -> int:
         """How many PreferNoSchedule taints are not tolerated."""
-        return sum(taint[EFFECT] == PREFER_NO_SCHEDULE and not tolerated(taint, self.for_scoring) for taint in taints)
+        return len([taint for taint in taints if taint[EFFECT] == PREFER_NO_SCHEDULE and not tolerated(taint, self.for_scoring)])
 
 
 # Keyed by a Pod's parsed tolerations. A hit avoids reading ``facts.spec``, which is built lazily for the Pods of a workload trace.
@@ -77,7 +77,7 @@ def _tolerations(pod: PodInfo) -> Tolerations:
 def taints_of(node: Object) -> tuple[Taint, ...]:
     """Return a node's taints as (key, value, effect) tuples."""
     taints = (node.get("spec") or {}).get("taints") or ()
-    return tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in taints)
+    return tuple([(taint["key"], taint.get("value") or "", taint["effect"]) for taint in taints])
 
 
 class TaintToleration(Plugin):

@@ -320,10 +320,10 @@ class NodeTable:
             return False
         if old is None and "taints" not in spec and "unschedulable" not in spec:  # a free row has neither
             return False
-        taints = tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ())
+        taints = tuple([(taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ()])
         taint_set = self.taint_sets.intern(taints)
         unschedulable = bool(spec.get("unschedulable"))
-        changed = bool(self.taint_set_N[row] != taint_set or self.unschedulable_N[row] != unschedulable)
+        changed = self.taint_set_N.item(row) != taint_set or self.unschedulable_N.item(row) != unschedulable
         self._writable.taint_set_N[row] = taint_set
         self._writable.unschedulable_N[row] = unschedulable
         return changed

@@ -4,6 +4,7 @@ Upstream: k8s.io/component-helpers/scheduling/corev1/helpers.go.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import repeat
 from typing import Any
 
 from kubesim.api.tolerations import Taint
@@ -17,12 +18,15 @@ UNSCHEDULABLE_TAINT: Taint = ("node.kubernetes.io/unschedulable", "", NO_SCHEDUL
 
 def tolerated(taint: Taint, tolerations: Iterable[Toleration]) -> bool:
     """Whether any toleration matches."""
-    return any(tolerates(toleration, taint) for toleration in tolerations)
+    return any(map(tolerates, tolerations, repeat(taint)))
 
 
 def first_untolerated(taints: Iterable[Taint], tolerations: Sequence[Toleration], effects: tuple[str, ...]) -> Taint | None:
     """The first taint with one of the effects that nothing tolerates."""
-    return next((taint for taint in taints if taint[2] in effects and not tolerated(taint, tolerations)), None)
+    for taint in taints:
+        if taint[2] in effects and not tolerated(taint, tolerations):
+            return taint
+    return None
 
 
 def as_signature(tolerations: Iterable[Toleration]) -> tuple[tuple[str, str, str, str], ...]:

@@ -242,8 +242,7 @@ class Player(JobFeed):
         With random failures, a large cluster always has some node under repair, so it would never become idle.
         """
         has_nothing_to_end = self.arrived_count == self.trace.job_count and not (self.progress.ending_count or self.awaits_cancellation)
-        has_endless_failures = self.faults is not None and self.faults.recurs()
-        if self.stops_when_done and has_nothing_to_end and has_endless_failures:
+        if self.stops_when_done and has_nothing_to_end and self.faults is not None and self.faults.recurs():
             self._futile_count += 1
         else:
             self._futile_count = 0
