@@ -15,6 +15,7 @@ from kubesim import BatchQueue
 from kubesim._core.batch.nodes.summaries import REQUESTS
 from kubesim.studies.replay.batch import capacity
 from kubesim.studies.replay.batch.nodes import QueueNodes
+from tests.studies.modes import plain_search
 
 pytestmark = pytest.mark.slow
 
@@ -96,5 +97,30 @@ def test_a_queue_on_pools_gives_the_results_of_one_without_shortcuts(name, seed)
     found = kubesim.replay(jobs, nodes, queue=QUEUES[name]._replace(rank=rank), **options)
     with patch.object(QueueNodes, "job_sizes", sizes_that_always_pass), patch.object(capacity, "_assign_partitions", one_partition):
         expected = kubesim.replay(jobs, nodes, queue=QUEUES[name]._replace(rank=RANKS[rank]), **options)
+
+    assert found.pods == expected.pods
+
+
+@pytest.mark.parametrize("queue", ["backfill", "conservative", "srtf"])
+@settings(phases=[Phase.explicit, Phase.generate], max_examples=settings().max_examples // 8)
+@given(seed=st.integers(0, 2**32))
+def test_updating_only_a_failed_node_gives_the_results_of_reading_all_nodes(queue, seed):
+    rng = np.random.default_rng(seed)
+    nodes = [{"count": 4, "cpu": 8, "memory": "64Gi", "labels": {"pool": pool}} for pool in "ab"]
+    cpus = [[8], [3, 4], [1, 5, 8]][rng.integers(3)]  # the nodes are pooled with one slot each, with two, or not at all
+    selectors = [[""], ["", "pool=a", "pool=b"]][rng.integers(2)]
+    jobs = {
+        "arrival": rng.integers(0, 3000, JOB_COUNT),
+        "duration": rng.integers(10, 400, JOB_COUNT),
+        "instances": rng.choice([1, 1, 3], JOB_COUNT),
+        "gang": np.ones(JOB_COUNT, bool),
+        "cpu": rng.choice(cpus, JOB_COUNT),
+        "node_selector": rng.choice(selectors, JOB_COUNT).tolist(),
+    }
+    options = {"queue": queue, "faults": [{"fault": "random-failures", "mtbf": "40m", "mttr": "4m"}], "checkpoint": "1m", "seed": seed}
+
+    found = kubesim.replay(jobs, nodes, **options)
+    with plain_search():
+        expected = kubesim.replay(jobs, nodes, **options)
 
     assert found.pods == expected.pods
