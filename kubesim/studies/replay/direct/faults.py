@@ -53,7 +53,7 @@ class DirectTarget:
 
     def log_since(self, origin_ns: int) -> list[Entry]:
         """Return what the faults have done, with times that count from ``origin_ns``."""
-        return [Entry(time_ns - origin_ns, *others) for time_ns, *others in self.faults.log]
+        return [Entry(entry.time_ns - origin_ns, *entry[1:]) for entry in self.faults.log]
 
     def provider(self) -> Provider | None:
         """Return the autoscaler's simulated cloud, or None without an autoscaler."""
