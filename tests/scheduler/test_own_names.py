@@ -48,3 +48,15 @@ def test_a_plugin_with_only_a_pre_filter_may_have_an_attribute_named_version():
     engine = SchedulingEngine(scheduler_plugins=[Versioned])
     engine.add_node(builders.node("only", cpu="1", memory="1Gi", pods="9"))
     assert "Insufficient cpu" in engine.schedule(builders.pod("large", cpu="2")).message
+
+
+def test_the_constructor_does_not_call_getattr_of_a_subclass():
+    class Tagged(SchedulingEngine):
+        def __init__(self, **tags):
+            super().__init__()
+            self.tags = tags
+
+        def __getattr__(self, name):
+            return self.tags[name]
+
+    assert Tagged(team="a").team == "a"
