@@ -32,7 +32,6 @@ from kubesim.kubelet.pod_state import (
     NEVER_NS,
     RECORD,
     RUNNING,
-    SUCCEEDED,
     SYNC_POD,
     TEARDOWN,
     TIMER,
@@ -247,7 +246,7 @@ def _regular_containers_to_start(state: PodState, now_ns: int, calls: list[Call]
                 due.append(parsed.index)
         has_unfinished = has_unfinished or parsed.kind == APP
     if not has_unfinished:
-        termination.complete(state, _phase_by_exit_codes(state), now_ns, calls)
+        termination.complete(state, termination.phase_by_exit_codes(state), now_ns, calls)
         return ()
     if waiting:
         _set_timer(state, waiting, now_ns, calls)
@@ -309,11 +308,6 @@ def _shows_longest_backoff(container: Container) -> bool:
 def _forget_timer(state: PodState) -> None:
     """Call this when a container begins to wait. The pending timer may be a background timer, which must not stand for its own."""
     state.wake_ns = 0
-
-
-def _phase_by_exit_codes(state: PodState) -> str:
-    failed = any(c.parsed.kind == APP and (c.history is None or c.history.exit_code) for c in state.containers)
-    return FAILED if failed else SUCCEEDED
 
 
 def _on_sync(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
@@ -520,7 +514,8 @@ def _on_reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
         calls.append((MOUNT,))
         return
     if state.parsed.restart_policy == "Never" and any(c.attempt for c in state.containers):
-        termination.complete(state, FAILED, now_ns, calls)
+        # Its containers may have completed while the kubelet was down.
+        termination.complete(state, termination.phase_by_exit_codes(state), now_ns, calls)
         return
     _sync(state, now_ns, calls)
 

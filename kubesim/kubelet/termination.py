@@ -137,7 +137,7 @@ def _finish(state: PodState, calls: list[Call]) -> None:
     has_completed = state.final_phase and not state.reason  # the Pod was neither deleted nor killed
     if not has_completed or (state.parsed.has_init and _has_sidecar_in_backoff(state)):
         _mark_waiting_as_terminated(state)
-    state.phase = state.final_phase or _phase_after_delete(state)
+    state.phase = state.final_phase or phase_by_exit_codes(state)
     state.sandbox = False
     state.wake_ns = NEVER_NS
     state.dirty = not state.gone
@@ -173,8 +173,8 @@ def _mark_waiting_as_terminated(state: PodState) -> None:
             container.status = EXITED
 
 
-def _phase_after_delete(state: PodState) -> str:
-    """The phase of a deleted Pod: Succeeded only if every regular container has run and exited with 0."""
+def phase_by_exit_codes(state: PodState) -> str:
+    """The final phase of a Pod: Succeeded only if every regular container has run and exited with 0."""
     for container in state.containers:
         if container.parsed.kind == APP and (container.history is None or container.status != EXITED or container.history.exit_code):
             return FAILED

@@ -65,6 +65,17 @@ def test_a_rebooted_node_admits_its_pods_by_the_stored_allocatable():
         assert cluster.run_for("1m").get("Pod", "alone")["status"]["reason"] == "OutOfcpu"
 
 
+@pytest.mark.parametrize(("run_for", "phase"), [("20s", "Succeeded"), ("1h", "Failed")])
+def test_a_pod_that_has_completed_while_its_kubelet_was_down_does_not_fail_in_a_reboot(run_for, phase):
+    pod = builders.pod("task", restartPolicy="Never")
+    pod["metadata"]["annotations"] = {"kubesim.dev/run-for": run_for}
+    with Cluster(nodes=1) as cluster:
+        cluster.apply(pod)
+        cluster.run_for("10s").inject("crash", component="kubelet", node="node-1", duration="30s")
+        cluster.run_for("25s").inject("fail-node", node="node-1", duration="10s")
+        assert cluster.run_for("1m").get("Pod", "task")["status"]["phase"] == phase
+
+
 def test_a_node_that_a_client_has_made_anew_gets_the_whole_status():
     with Cluster(nodes=2) as cluster:
         before = cluster.run_for("1m").get("Node", "node-1")
