@@ -149,9 +149,17 @@ class Applier:
         crd_positions = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
         definitions = Decoder(self._apiserver, items).decode(sorted(crd_positions), warnings)
         requests = {each.position: self._request(each, self._live(each)) for each in definitions}
-        pending_crds = yield from self._dry_run(definitions, requests, warnings)
+        checked_crds = yield from self._dry_run(definitions, requests, warnings)
+        last_by_name = {each["metadata"]["name"]: each for each in checked_crds}
+        pending_crds = [each for each in last_by_name.values() if not self._is_served(each)]
         others = (position for position in range(len(items)) if position not in crd_positions)
         return definitions, Decoder(self._apiserver, items, pending_crds).decode(others, warnings)
+
+    def _is_served(self, definition: Object) -> bool:
+        """Return whether the cluster serves a CustomResourceDefinition as it is, so that its objects can have a dry run."""
+        name = definition["metadata"]["name"]
+        live = self._apiserver.peek(DEFINITIONS, "", name)
+        return live is not None and live["spec"] == definition["spec"] and name in self._apiserver.registry.by_name
 
     def _live(self, decoded: Decoded) -> Object | None:
         _, _, name = decoded.key

@@ -27,7 +27,7 @@ class Version(NamedTuple):
         manifest_kind: The kind in the version that the manifest uses.
         stored: The kind in the version that the apiserver takes. For a custom resource, that is ``manifest_kind``.
         convert: Converts an object from ``manifest_kind`` to ``stored``; None if they are the same.
-        is_pending: Whether its CustomResourceDefinition is in the manifest and has not been applied yet.
+        is_pending: Whether the manifest installs or changes its CustomResourceDefinition, which has not been applied yet.
         skips_webhook: Whether a conversion only replaces the apiVersion, because the user has supplied no implementation (a Python
             function or a real program) of the conversion webhook that it needs.
     """

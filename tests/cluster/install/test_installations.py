@@ -35,6 +35,14 @@ def test_a_custom_resource_is_checked_against_the_definition_that_comes_with_it(
     assert cluster.get("Kite", "red")["spec"] == {"tail": "long"}
 
 
+def test_a_bad_update_of_a_custom_resource_is_refused_before_any_write_beside_its_unchanged_definition():
+    cluster = Cluster(nodes=0)
+    cluster.apply(definition(), kite(size=1))
+    with pytest.raises(ManifestError, match="spec.size"):
+        cluster.apply(builders.namespace("shop"), definition(), kite(size="big"))
+    assert "shop" not in [each["metadata"]["name"] for each in cluster.list("Namespace")]
+
+
 def test_an_object_too_large_for_the_annotation_is_merged_all_the_same():
     cluster = Cluster(nodes=0)
     for data in ({"a": "x" * 300_000}, {"b": "1"}, {"c": "x" * 300_000}, {"d": "x" * 300_000}):
