@@ -12,6 +12,7 @@ import pytest
 
 from kubesim.hosting.external import procfs
 from kubesim.hosting.external.child import ChildProcess
+from kubesim.hosting.real_clusters import Guard
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not procfs.IS_AVAILABLE, reason="needs /proc")]
 
@@ -29,7 +30,9 @@ print("ready", flush=True)
 @pytest.mark.parametrize("wrapper", ['"$@" & wait', '"$@" & exit'])
 def test_kill_returns_after_the_program_behind_a_wrapper_has_ended(tmp_path, wrapper):
     path = tmp_path / "lock"
-    child = ChildProcess(["sh", "-c", wrapper, "sh", sys.executable, "-c", HOLDER, str(path)], {}, captures_output=True)
+    child = ChildProcess(
+        ["sh", "-c", wrapper, "sh", sys.executable, "-c", HOLDER, str(path)], {}, captures_output=True, guard=Guard("child")
+    )
     while not (output := child.new_output()):
         time.sleep(0.01)
     assert output.startswith("ready")
@@ -41,7 +44,7 @@ def test_kill_returns_after_the_program_behind_a_wrapper_has_ended(tmp_path, wra
 
 
 def test_kill_does_not_call_a_mocked_sleep(monkeypatch):
-    child = ChildProcess(["sleep", "100"], {}, captures_output=False)
+    child = ChildProcess(["sleep", "100"], {}, captures_output=False, guard=Guard("child"))
     monkeypatch.setattr("kubesim.hosting.external.child.has_live_member", Mock(side_effect=[True, False]))
     sleepers = []  # a thread of an earlier test may sleep too
     with patch("time.sleep", lambda _: sleepers.append(threading.current_thread())):
@@ -50,7 +53,7 @@ def test_kill_does_not_call_a_mocked_sleep(monkeypatch):
 
 
 def test_a_refused_signal_is_an_error_only_while_the_process_runs():
-    child = ChildProcess(["sleep", "100"], {}, captures_output=False)
+    child = ChildProcess(["sleep", "100"], {}, captures_output=False, guard=Guard("child"))
     refusing = patch("os.killpg", side_effect=PermissionError)
     with refusing, pytest.raises(PermissionError):
         child.send_signal(signal.SIGTERM)

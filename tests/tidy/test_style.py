@@ -13,6 +13,8 @@ PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
 IO_LAYER = (
     "hosting/threads/",
     "hosting/external/",
+    "hosting/private_home.py",
+    "hosting/real_clusters.py",
     "workload/render.py",
     "snapshot/kubectl.py",
     "drive/",

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from kubesim.hosting.external.procfs import ProcessTree, has_live_member
+from kubesim.hosting.real_clusters import Guard
 from kubesim.hosting.threads.clock import real_seconds
 from kubesim.hosting.threads.current import outside_process
 from kubesim.hosting.threads.variables import own_variables
@@ -23,22 +24,24 @@ class ChildProcess:
     """Starts ``command`` in a new process group, which is killed by ``kill`` or when this object is collected. Raises OSError.
 
     ``env`` is added to the inherited environment, and stdout and stderr are those of this process unless ``captures_output``.
+    ``guard`` keeps the process away from real clusters, and is closed with it. It may raise RealClusterError.
 
     Attributes:
         exit_status: Returns the exit status, or None while the process runs.
         tree: The process and its descendants.
     """
 
-    def __init__(self, command: Sequence[str], env: Mapping[str, str], captures_output: bool) -> None:
+    def __init__(self, command: Sequence[str], env: Mapping[str, str], captures_output: bool, guard: Guard) -> None:
+        guard.check_arguments(command)
         variables = {**os.environ, **own_variables(env), "PYTHONUNBUFFERED": "1"}
-        environment = {name: value for name, value in variables.items() if value is not None}
+        environment = guard.environment({name: value for name, value in variables.items() if value is not None})
         file = tempfile.TemporaryFile() if captures_output else None  # noqa: SIM115 (it is read after the process has ended)
         if file is not None:
             weakref.finalize(self, file.close)
         process = subprocess.Popen(command, env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
         self.exit_status = process.poll
         self.tree = ProcessTree(process.pid)
-        self.kill = weakref.finalize(self, _kill_group, process, self.tree)
+        self.kill = weakref.finalize(self, _kill_group, process, self.tree, guard)
         self._output = file
         self._read_bytes = 0
 
@@ -58,12 +61,13 @@ class ChildProcess:
         return os.pread(self._output.fileno(), size - start, start).decode(errors="replace")
 
 
-def _kill_group(process: subprocess.Popen[bytes], tree: ProcessTree) -> None:
+def _kill_group(process: subprocess.Popen[bytes], tree: ProcessTree, guard: Guard) -> None:
     tree.close()
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()
     _wait_for_group(process.pid)
+    guard.close()
 
 
 def _wait_for_group(group: int) -> None:

@@ -17,6 +17,7 @@ from kubesim.hosting.external.real_clock import RealClock
 from kubesim.hosting.external.virtual_clock import VirtualClock
 from kubesim.hosting.failures import is_logged_error
 from kubesim.hosting.monitored import MonitoredProgram
+from kubesim.hosting.real_clusters import Guard, RealClusterError
 from kubesim.hosting.threads.clock import real_seconds
 from kubesim.kernel.time import MINUTE, SECOND
 
@@ -42,6 +43,7 @@ class ExternalProgram(MonitoredProgram):
     patience_option = spell_option("--patience")  # how messages name the option
     logs_start_up = False  # whether ``log`` has the output before its first request
     keeps_real_time = False  # whether, on the real clock, the simulation may never jump ahead of it
+    kubeconfig: str | None = None  # the path, if the simulation has a Kubernetes API
     traffic: Traffic
 
     def __init__(self, simulation: Simulation, name: str, command: Sequence[object], timeout: float, patience: float) -> None:
@@ -70,11 +72,14 @@ class ExternalProgram(MonitoredProgram):
         self.start_count += 1
         start_seconds = real_seconds()
         clock_variables = self._clock_socket.listen(self.kernel.now_ns)
+        guard = Guard(self.name, self.kubeconfig)
         try:
-            self.child = ChildProcess(command, {**clock_variables, **env}, captures_output)
-        except OSError as error:
+            self.child = ChildProcess(command, {**clock_variables, **env}, captures_output, guard)
+        except (OSError, RealClusterError) as error:
             self._clock_socket.close()
-            raise self.error_type(f"{self.name} did not start: {shlex.join(self.command)}: {error.strerror}") from None
+            guard.close()
+            cause = f"{shlex.join(self.command)}: {error.strerror}" if isinstance(error, OSError) else error
+            raise self.error_type(f"{self.name} did not start: {cause}") from None
         self.traffic.first_count = 0
         self._choose_clock(start_seconds if self.start_count == 1 else None)
 

@@ -24,6 +24,7 @@ from typing import Any
 from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.contract import CallSite
 from kubesim.hosting.failures import failed_assertion
+from kubesim.hosting.real_clusters import Guard
 from kubesim.hosting.threads.children import Children
 from kubesim.hosting.threads.clock import Clock, real_seconds
 from kubesim.hosting.threads.current import ProcessError, current, open_runtimes, outside_process
@@ -81,6 +82,7 @@ class Runtime:
         self.threads: list[ProcessThread] = []
         self.unmanaged_threads: list[threading.Thread] = []  # started by the process, but running freely on the real clock
         self.children = Children()  # the subprocesses that ``threads`` have started
+        self.guard = Guard(name)  # its owner sets the kubeconfig
         self.anyio_pool: object = None  # see ``patches/thread_pools.py``
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
         self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
@@ -110,6 +112,7 @@ class Runtime:
         self.after_close = ExitStack()  # runs once the threads have ended
         self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
         self.after_close.callback(self._close_bound_sockets)
+        self.after_close.callback(self.guard.close)
         open_runtimes.append(self)
         self.after_close.callback(open_runtimes.remove, self)
 

@@ -3,8 +3,9 @@
 import os
 from collections.abc import Mapping
 
+from kubesim.hosting.real_clusters import IN_CLUSTER_VARIABLES
+
 LOOPBACK = "127.0.0.1"
-IN_CLUSTER_VARIABLES = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")  # in a CI Pod these would lead to the real cluster
 
 
 def own_variables(env: Mapping[str, str]) -> dict[str, str | None]:

@@ -67,6 +67,7 @@ class KopfRuntime(Runtime):
     ) -> None:
         super().__init__(kernel, name, clock, environment.seed, on_wake)
         self.environment, self.activated = environment, environment.activated
+        self.guard.kubeconfig = str(environment.endpoint.kubeconfig)
         self.exit: BaseException | None = None
         self.on_output: Callable[[str, int], object] = lambda text, level: None
         self.is_stalled: Callable[[ProcessThread], bool] = lambda thread: False

@@ -32,6 +32,7 @@ class FunctionApi:
         self._resources.enter_context(cluster_dns.patched())  # resolves the names of the ``kubernetes`` Service to the loopback address
         self._endpoint = self._resources.enter_context(reused_endpoint())
         self._login = Login(self._endpoint, variables={})
+        self.kubeconfig = str(self._endpoint.kubeconfig)
 
     @property
     def has_started(self) -> bool:

@@ -7,7 +7,18 @@ import atexit
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 
-from kubesim.hosting.threads.patches import cleanup, clocks, gevent_locks, holds, locks, randomness, sockets, thread_pools, threads
+from kubesim.hosting.threads.patches import (
+    cleanup,
+    clocks,
+    gevent_locks,
+    holds,
+    locks,
+    randomness,
+    real_clusters,
+    sockets,
+    thread_pools,
+    threads,
+)
 from kubesim.hosting.threads.patches.redirect import Redirects, SharedPatches, patched_attributes
 
 _WAITING_MODULES = (locks, holds, threads, thread_pools, randomness)
@@ -26,6 +37,7 @@ def patched() -> Iterator[None]:
         patched_attributes(threads.CLASSES),
         randomness.installed(),
         cleanup.ports_recorded(),
+        real_clusters.installed(),
         sockets.handovers_noted(),
         thread_pools.installed(),
         _waits,
