@@ -2,6 +2,7 @@
 
 from kubesim.scheduler.plugins.devices.allocation import DevicesInUse, devices_in_use
 from kubesim.scheduler.plugins.devices.capacity import consumed, fits, is_shared
+from kubesim.scheduler.plugins.devices.counts import class_resources, held_devices, is_of_class, is_whole, published_devices, resources_of
 from kubesim.scheduler.plugins.devices.slices import (
     Device,
     DeviceError,
@@ -16,13 +17,19 @@ __all__ = [
     "Device",
     "DeviceError",
     "DevicesInUse",
+    "class_resources",
     "consumed",
     "current_slices",
     "devices_in_use",
     "fits",
+    "held_devices",
+    "is_of_class",
     "is_shared",
     "is_tolerated",
+    "is_whole",
     "matches_selectors",
     "pool_conflict",
+    "published_devices",
+    "resources_of",
     "with_rule_taints",
 ]

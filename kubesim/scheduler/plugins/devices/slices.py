@@ -41,6 +41,16 @@ class Device(NamedTuple):
         """The device's full name, ``driver/pool/device``."""
         return f"{self.driver}/{self.pool}/{self.name}"
 
+    @property
+    def node_selection(self) -> ReadOnlyObject:
+        """The object whose ``nodeName``, ``allNodes`` or ``nodeSelector`` says which nodes can use the device."""
+        return self.obj if self.slice_.get("perDeviceNodeSelection") else self.slice_
+
+    @property
+    def node_name(self) -> str:
+        """The node that the device belongs to, or "" if nodes reach it over the network."""
+        return self.node_selection.get("nodeName") or ""
+
 
 class Pool(NamedTuple):
     """A pool as seen from one node: the devices that the node can use, in order, and the specs of all slices of the newest generation."""
