@@ -36,7 +36,8 @@ def explain(
     """Show why the scheduler puts POD on its node, or on none; or why an autoscaler keeps a node.
 
     The MANIFESTs are applied and run as with "kubesim run". POD is "name", "namespace/name", or the start of a name up to a dash:
-    "web" is the first Pod of the Deployment web, a pending one if there is any. A bound Pod is explained as if it were scheduled again.
+    "web" is the first Pod of the Deployment web, a pending one if there is any. A Pod that has a node gets its decision as it
+    was made; one from a dump is explained as if it arrived now.
     With --autoscaler, a pending Pod's answer says why no node comes for it.
 
     \b
@@ -66,6 +67,12 @@ def explain(
             pod = f"{simulation.namespace}/{pod}"
         namespace, name = _find_pod(cluster, pod)
         stored = cluster.get("Pod", name, namespace)
+        decisions = cluster.parts.scheduler.decisions
+        # Which of several Pods POD means is known only now. The run is deterministic, so another one can keep that Pod's decision.
+        if decisions and f"{namespace}/{name}" in decisions.passed_over and stored["spec"].get("nodeName") and not decisions.of(stored):
+            cluster = simulation.repeat(cluster, contents, cluster.config.seed, pod=f"{namespace}/{name}")
+            namespace, name = _find_pod(cluster, pod)
+            stored = cluster.get("Pod", name, namespace)
         scheduler = stored["spec"]["schedulerName"]
         if scheduler not in cluster.parts.scheduler.engine.profile_set:
             raise BadInput(f'Pod {namespace}/{name} names the scheduler "{scheduler}", which no profile has; see --scheduler-config')
@@ -140,6 +147,9 @@ def _print_json(explanation: Any, details: dict[str, Any], comparison: str, seco
         name: {"plugin": plugin, "code": rejection.code, "reasons": rejection.reasons}
         for name, (plugin, rejection) in details["rejected"].items()
     }
+    if "rejection_counts" in details:
+        counts = details["rejection_counts"]
+        details["rejection_counts"] = [{"plugin": plugin, "reasons": each.reasons, "nodes": count} for plugin, each, count in counts]
     head = {
         "pod": explanation.pod,
         "node": explanation.bound_to,

@@ -34,6 +34,7 @@ class Simulation:
     playback: "Playback | None" = field(default=None, init=False)  # that of the latest run
     nodes_note: str = field(default="", init=False)  # says so if the given nodes replace those of the dump
     _paths: Sequence[str] = field(default=(), init=False)  # the manifests
+    _hook: Any = field(default=None, init=False)  # where the installation stops
 
     def read(self, paths: Sequence[str], pods: int = 0) -> "ClusterContents":
         """Read the fault scenario and the ``--demand`` table (load over time). ``start`` reads the manifests at ``paths`` for its cluster.
@@ -58,7 +59,8 @@ class Simulation:
         """Build the cluster and apply ``contents``. Its timeline (the log of writes) is turned off.
 
         ``record`` collects the data for ``Cluster.results``. With ``follow``, also return a ``Flow`` that traces the first Deployment.
-        If ``pod`` is that of a hook, the installation stops there. ``record_jobs`` records only if the manifests have Jobs.
+        If ``pod`` is that of a hook, the installation stops there. Its scheduling decision is kept.
+        ``record_jobs`` records only if the manifests have Jobs.
         """
         from kubesim.api.problems import Problem
         from kubesim.cli.ended_jobs import has_jobs
@@ -75,19 +77,21 @@ class Simulation:
             dumps = [snapshot]
             contents.warnings.append(self.nodes_note)
             contents.warnings.append("the nodes are not the recorded ones, so a difference from the recording need not be an error")
-        cluster = open_cluster(dumps, timeline_entries_max=0, record=record, **arguments)
+        cluster = open_cluster(dumps, timeline_entries_max=0, record=record, keep_decisions=bool(pod), **arguments)
+        if pod:
+            _keep_decision(cluster, pod)
         if self._paths:
             contents.read_manifests(cluster, self._paths, self.recursive, self.namespace)
         # Recording slows a run down. Whether Jobs need it is known only now, since the manifests are read for the cluster.
         if record_jobs and not record and has_jobs(contents.manifest):
             cluster._start_recording()
-        hook = find_hook(contents.manifest, pod) if pod and contents.manifest else None
+        self._hook = find_hook(contents.manifest, pod) if pod and contents.manifest else None
         if "nodes" not in arguments and not self.dumps:
             contents.warn_of_default_nodes(len(cluster.config.nodes))
         cluster.warnings += [Problem("", text) for text in contents.warnings]
         flow = cluster.follow() if follow else None
         try:
-            self.playback = contents.apply(cluster, stop_at=hook, has_length=self.until is not None)
+            self.playback = contents.apply(cluster, stop_at=self._hook, has_length=self.until is not None)
         finally:  # print the warnings even after an error, because one of them, such as a skipped folder, may explain it
             print_warnings(cluster.warnings)
         return cluster, flow
@@ -110,10 +114,12 @@ class Simulation:
             print_error(diagnosis)
         print_warnings(cluster.warnings[printed_count:])
 
-    def repeat(self, cluster: "Cluster", contents: "ClusterContents", seed: int) -> "Cluster":
-        """Repeat the run of ``cluster`` with another seed, and return the new cluster. Only progress is printed."""
+    def repeat(self, cluster: "Cluster", contents: "ClusterContents", seed: int, pod: str = "") -> "Cluster":
+        """Repeat the run of ``cluster`` with another seed or ``pod``, and return the new cluster. Only progress is printed."""
         other = type(cluster)(config=replace(cluster.config, seed=seed))
-        self.playback = contents.apply(other, has_length=self.until is not None)
+        if pod:
+            _keep_decision(other, pod)
+        self.playback = contents.apply(other, stop_at=self._hook, has_length=self.until is not None)
         self._advance(other)
         return other
 
@@ -134,6 +140,17 @@ class Simulation:
         except KeyboardInterrupt:
             passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
             raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
+
+
+def _keep_decision(cluster: "Cluster", pod: str) -> None:
+    """Keep only the decision about ``pod``, which is "name", "namespace/name", or the start of either up to a dash."""
+
+    def is_asked_for(key: str) -> bool:
+        name = key if "/" in pod else key.partition("/")[2]
+        return f"{name}-".startswith(f"{pod}-")
+
+    if decisions := cluster.parts.scheduler.decisions:
+        decisions.keep_only(is_asked_for)
 
 
 def assumptions_of(cluster: "Cluster", contents: "ClusterContents") -> str:

@@ -75,7 +75,10 @@ class LoopCalls:
             return 0
         if facts.features & (HOST_PORTS | STORAGE) or framework.has_post_selection_plugins(run[0]):
             return 0
-        return self._placers[facts.scheduler_name].place(run, self._profiles.assumptions.assume_at)
+        return self._placers[facts.scheduler_name].place(run, self._assumer())
+
+    def _assumer(self) -> Callable[[PodInfo, int], object]:
+        return self._profiles.assumptions.assume_at
 
     def is_sure_to_reserve(self, info: PodInfo, row: int) -> bool:
         """Return True if a check of one row shows that ``reserve`` would succeed there. False means unknown."""

@@ -9,6 +9,7 @@ Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 from collections.abc import Iterable
 from functools import cached_property, partial, reduce
 from operator import or_
+from typing import TYPE_CHECKING
 
 from kubesim._core.scheduler.pod_refresher import PodRefresher
 from kubesim._core.scheduler.waiting import PARKED
@@ -33,6 +34,9 @@ from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 from kubesim.scheduler.state import SIGNATURE_RESOURCES, PodInfo, is_terminal, key_of
 from kubesim.scheduler.state.resource_claims import store_update
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.loop.kept_decisions import KeptDecisions
 
 # The resources other than nodes and Pods that plugins read: the apiserver's name -> the short name that the engine uses.
 WATCHED = {
@@ -72,6 +76,8 @@ class Scheduler(SchedulingLoop):
     ``preemptions`` is the log of an earlier process, which this one continues.
     """
 
+    decisions: "KeptDecisions | None" = None
+
     def __init__(
         self,
         kernel: Kernel,
@@ -88,7 +94,7 @@ class Scheduler(SchedulingLoop):
         self._was_given_plugins = bool(plugins)
         config = config and with_release(config, config.release)  # the plugin GangScheduling needs its gate
         self.preemptions = preemptions or PreemptionLog()
-        publisher = ApiPublisher(kernel, link, self._on_eviction_failed, self.preemptions)
+        publisher = self._api_publisher = ApiPublisher(kernel, link, self._on_eviction_failed, self.preemptions)
         super().__init__(
             kernel, link, publisher, config, plugins=plugins, score=score, transport=extender_transport or no_transport, name=name
         )
@@ -99,6 +105,22 @@ class Scheduler(SchedulingLoop):
         self._pods = self._factory.informer("pods")
         self._resizing: dict[str, Object] = {}  # by uid: the spec with the effective requests of a Pod that is being resized
         publisher.recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
+
+    def keep_decisions(self, earlier: "KeptDecisions | None") -> "KeptDecisions":
+        """Keep each decision in ``decisions``, together with those of an earlier process. Call this before ``start``."""
+        from kubesim.scheduler.loop.kept_decisions import KeepingCalls, KeptDecisions  # most runs keep none
+
+        decisions = self.decisions = earlier or KeptDecisions()
+        self.engine.loop_calls = KeepingCalls(self, decisions)
+        self._api_publisher.on_preempted.append(decisions.add_victim)
+
+        @triggered_by(DELETED)
+        def drop(old: Object | None, new: Object | None) -> None:
+            if old is not None and new is None:
+                decisions.drop(old["metadata"]["uid"])
+
+        self._pods.add_handler(drop)
+        return decisions
 
     def sample_from(self, source: MetricsSource) -> None:
         """Poll a source for the NodeMetrics and PodMetrics that plugins watch, if any. Call this before ``start``."""
@@ -137,6 +159,12 @@ class Scheduler(SchedulingLoop):
         self._factory.when_needed(self._watched, self._watch_objects)  # called for each of these resources once it has an informer
         self._factory.start()
         self._factory.when_synced(self.begin)
+
+    def begin(self) -> None:
+        """Start scheduling."""
+        if self.decisions is not None:
+            self.decisions.drop_all_but({pod["metadata"]["uid"] for pod in self._pods.objects.values()})
+        super().begin()
 
     def _watch_objects(self, informer: Informer) -> None:
         short_name = self._watched[informer.resource]

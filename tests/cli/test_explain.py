@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from kubesim.cli.main import main
+from kubesim.testing import builders
 
 MANIFEST = """
 apiVersion: v1
@@ -91,3 +92,31 @@ def test_the_chosen_node_is_shown_among_many_equal_ones(manifest, capsys):
 def test_bad_input(manifest: str, arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["explain", arguments[0], manifest, "--nodes", "3", *arguments[1:]]) == 2
     assert message in capsys.readouterr().err
+
+
+def job(name, completions):
+    container = {"name": "main", "image": "i", "command": ["sleep", "30"], "resources": {"requests": {"cpu": "5"}}}
+    spec = {"parallelism": completions, "template": {"spec": {"restartPolicy": "Never", "containers": [container]}}}
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec | {"completions": completions}}
+
+
+@pytest.mark.slow
+def test_the_decision_is_that_of_its_time_and_has_all_nodes(tmp_path, capsys):
+    path = tmp_path / "jobs.json"
+    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [job("early", 49), job("late", 1)]}))
+    assert main(["explain", "late", str(path), "--nodes", "50", "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert found["as_of"] == "decision"
+    assert len(found["rejected"]) + len(found["totals"]) == 50
+    assert found["rejection_counts"] == [{"plugin": "NodeResourcesFit", "reasons": ["Insufficient cpu"], "nodes": len(found["rejected"])}]
+
+
+@pytest.mark.slow
+def test_a_prefix_gets_a_decision_although_an_earlier_pod_has_that_prefix_too(tmp_path, capsys):
+    """The Job's Pod comes first by name, and so takes the one place. But it has ended, so the prefix means the Deployment's Pod."""
+    path = tmp_path / "both.json"
+    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [job("web-a", 1), builders.deployment("web-z")]}))
+    assert main(["explain", "web", str(path), "--nodes", "2", "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert found["pod"].startswith("default/web-z-")
+    assert found["as_of"] == "decision"

@@ -1,3 +1,5 @@
+from collections.abc import Callable
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -6,6 +8,7 @@ from kubesim._core.scheduler.resources import ResourceScores
 from kubesim._core.scheduler.scan import Step
 
 class ScoreStep(Step):
+    on_scores: Callable[[list[int], NDArray[np.float64] | None], object] | None
     @property
     def score(self) -> object: ...
     @property

@@ -101,6 +101,7 @@ cdef class ScoreStep(Step):
     """The ``ScoreFunction`` of one profile. ``user_code.skips`` says whether a dry run leaves it out."""
 
     cdef readonly object score
+    cdef public object on_scores  # None, or a function that gets the rows of each choice, and their scores
     cdef object table, user_code
     cdef const Kernels *kernels
     cdef Scorer scorer        # None until the first Pod
@@ -145,6 +146,8 @@ cdef class ScoreStep(Step):
         copy_rows(self.rows_B, scan.feasible, scan.block_count)
         self.scorer.choose(self.rows_B, self.best_B)
         copy_rows(scan.feasible, self.best_B, scan.block_count)
+        if self.on_scores is not None:
+            report_scores(self)
 
     def first_best(self, PodInfo pod not None, rows):
         """Return the first of some feasible rows that has their highest score. Right after a scan for this Pod, its scores count."""
@@ -175,6 +178,16 @@ cdef int begin(ScoreStep step, PodInfo pod) except -1:
     step.inputs.pod = pod
     step.inputs.read_changes()
     step.scorer.begin()
+
+
+cdef int report_scores(ScoreStep step) except -1:
+    """Pass the scores of the choice that was just made to ``on_scores``."""
+    cdef list rows = step.scorer.rows_of(step.rows_B)
+    scores_K = step.scorer.last_scores
+    if scores_K is None and len(rows) > 1:  # a cache or a formula has chosen, so a further call has no effect
+        scores_K = step.scorer.call(step.rows_B, len(rows))
+        step.scorer.scored_count -= len(rows)
+    step.on_scores(rows, scores_K)
 
 
 cdef int replace_scorer(ScoreStep step) except -1:

@@ -31,7 +31,7 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.faults.effects import ActiveEffects, Undo
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
-from kubesim.scheduler import PreemptionLog, Scheduler
+from kubesim.scheduler import Scheduler
 
 CONTROLLER_MANAGER, SCHEDULER = "kube-controller-manager", "kube-scheduler"
 SERVERS = ("kube-apiserver", "etcd")  # the components whose outage stops every client
@@ -198,7 +198,7 @@ class LocalControlPlane:
             self._is_scheduler_kept = False
         else:
             former = self.scheduler
-            self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links, former.preemptions, self.usage)
+            self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links, former, self.usage)
             self.scheduler.ceded_name = former.ceded_name
 
     def pause(self, component: str, host: str) -> Undo:
@@ -360,10 +360,10 @@ def start_scheduler(
     kernel: Kernel,
     apiserver: ApiServer,
     links: list[DirectLink] | None = None,
-    preemptions: PreemptionLog | None = None,
+    former: Scheduler | None = None,
     usage: KubeletUsage | None = None,
 ) -> Scheduler:
-    """Start the scheduler. After a restart, it continues the log of ``preemptions``."""
+    """Start the scheduler. After a restart, it continues the preemptions and the kept decisions of the ``former`` one."""
     transport = config.scheduler_door  # the function that calls scheduler extenders
     link = create_link(config, kernel, apiserver, SCHEDULER, links)
     scheduler = Scheduler(
@@ -373,8 +373,10 @@ def start_scheduler(
         plugins=config.scheduler_plugins,
         score=config.score,
         extender_transport=transport,
-        preemptions=preemptions,
+        preemptions=former.preemptions if former else None,
     )
+    if config.keep_decisions:
+        scheduler.keep_decisions(former.decisions if former else None)
     scheduler.sample_from(metrics_api.MetricsApi(apiserver, usage))
     scheduler.start()
     return scheduler

@@ -101,6 +101,7 @@ class HAControlPlane:
         self.horizon_ns: int | None = None
         self._controller_users: dict[str, str] = {}  # shared by all apiservers
         self._preemptions = PreemptionLog()
+        self._decisions: Any = None  # the kept decisions, which each scheduler passes on to the next
         self._last_leaders: dict[str, Any] = {}  # component name -> the instance that was elected last
 
         control_plane_hosts = [f"master-{number}" for number in range(1, config.control_planes + 1)]
@@ -261,6 +262,8 @@ class HAControlPlane:
             extender_transport=config.scheduler_door,
             preemptions=self._preemptions,
         )
+        if config.keep_decisions:
+            self._decisions = scheduler.keep_decisions(self._decisions)
         scheduler.sample_from(metrics_api.MetricsApi(self.apiserver, self.usage))
         return scheduler
 

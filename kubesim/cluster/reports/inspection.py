@@ -67,9 +67,12 @@ def pending_causes(plane: ControlPlane, pod: Object, is_displaced: bool = False)
 
 
 def explanation_of(plane: ControlPlane, pod: Object) -> Explanation:
-    """Return the scheduler's explanation of a Pod, with a diagnosis that also knows its template, LimitRanges and RuntimeClass."""
+    """Return a Pod's kept decision, or a new explanation with a diagnosis that knows its template, LimitRanges and RuntimeClass."""
     from kubesim.cluster.reports.pod_sources import names_its_node, sources_of
 
+    decisions = plane.scheduler.decisions
+    if decisions is not None and (kept := decisions.of(pod)):
+        return kept
     engine = plane.scheduler.engine
     # A scheduler that is down has missed changes. A new engine has them, but lacks the state of a user's code.
     is_outdated = plane.is_scheduler_down and (engine.profile_set.has_custom_plugins or plane.config.score is not None)
@@ -80,6 +83,10 @@ def explanation_of(plane: ControlPlane, pod: Object) -> Explanation:
     is_pinned = uid_of(pod) in plane.kubelets.never_scheduled or names_its_node(plane.apiserver, pod)
     if is_pinned:
         notes.append(f"The Pod was created with spec.nodeName {pod['spec']['nodeName']}, so it was never scheduled.")
+    elif explanation.bound_to:
+        explanation.as_of = "now"
+        if decisions is not None and not is_outdated:
+            notes.append("The Pod's decision was not kept, so it is explained as if it arrived now.")
     explanation.note = " ".join(notes)
     if is_pinned or is_outdated:
         explanation._omit_results()

@@ -177,6 +177,13 @@ class Diagnosis:
             self._rejection_counts = [(self._rejection_of(index, code), count) for (index, code), count in self._counts.items()]
         return list(self._rejection_counts)
 
+    def counts_by_filter(self) -> list[tuple[str, Rejection, int]]:
+        """Like ``rejection_counts``, with the name of each filter."""
+        names = [PRE_FILTER_RESULT if index == EXCLUDED else self._filters[index][0].name for index, _ in self._counts]
+        if self.pre_filter is not None:
+            names = [self.pre_filter[0]]
+        return [(name, *each) for name, each in zip(names, self.rejection_counts())]
+
     def failure(self) -> CycleError | None:
         """Return the error of a filter that failed on some node, or None. O(verdicts)."""
         if self.pre_filter is not None:

@@ -27,10 +27,11 @@ class ApiPublisher(Publisher):
     """Publishes through the API client ``link``. ``Scheduler`` sets ``recorders``, the Event recorder of each scheduler name.
 
     ``on_eviction_failed`` is called with the preemptor if the apiserver refuses to mark or to delete one of its victims.
+    Each function in ``on_preempted`` is called with the preemptor, a deleted victim and its node.
     """
 
     def __init__(self, kernel: Kernel, link: Link, on_eviction_failed: Callable[[PodInfo], object], preemptions: PreemptionLog) -> None:
-        self._preemptions = preemptions
+        self.on_preempted: list[Callable[[PodInfo, PodInfo, str], object]] = [preemptions.add]
         self.on_eviction_failed = on_eviction_failed
         self._kernel = kernel
         self._client = link
@@ -68,7 +69,8 @@ class ApiPublisher(Publisher):
         elif requests:
             self._client.send(requests[0], partial(self._continue_eviction, preemptor, victim, node_name, requests[1:]))
         else:
-            self._preemptions.add(preemptor, victim, node_name)
+            for listener in self.on_preempted:
+                listener(preemptor, victim, node_name)
             self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")
 
     def _patch_status(self, info: PodInfo, failure: Failure) -> None:

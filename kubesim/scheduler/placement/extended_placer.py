@@ -63,6 +63,8 @@ class ExtendedPlacer(Placer):
         plan = self._filter(pod)
         self.scanner.sample(plan)
         rows, rejected = self._ask_extenders(pod, feasible_rows(self.scanner.scan), failure_rejects=False)
+        if self._framework.answers is not None:
+            self._framework.answers.add_extenders(rejected, rows)
         if len(rows):
             return ScheduleResult(pod, SCHEDULED, self._table.names[self._best_row(pod, plan, rows)] or "")
         state = self._states.of(self._framework, pod)
@@ -108,6 +110,8 @@ class ExtendedPlacer(Placer):
             for extender in self._extenders_of(pod):
                 if (scores_F := extender.prioritize(pod, rows.tolist())) is not None:
                     total_F += scores_F
+                    if self._framework.answers is not None:
+                        self._framework.answers.scores_F[extender.name] = np.asarray(scores_F)
         is_best_F = total_F == total_F.max()
         is_best_F &= fraction_F == fraction_F[is_best_F].max()
         scan.start_with(rows[is_best_F])

@@ -9,6 +9,7 @@ Two optimizations are not in upstream's pkg/scheduler/framework/runtime/framewor
 
 from collections import defaultdict
 from collections.abc import Generator, Hashable, Mapping, Sequence
+from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -51,6 +52,7 @@ from kubesim.scheduler.state import DEVICES, IMAGES, NODE_NAME, POD_TERMS, SPREA
 
 if TYPE_CHECKING:
     from kubesim._core.scheduler.score_step import ScoreStep
+    from kubesim.scheduler.runtime.answers import Answers
 
 SCORE_WEIGHT_MAX = 2**31 - 1
 PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE
@@ -74,7 +76,10 @@ class Framework:
     ``handle`` gives the plugins access to the scheduler's state: the node table, and the other API objects. The argument ``plugins`` adds
     custom classes, by name, to the built-in ones. These get their handles from ``custom_handles``, which all profiles share.
     A user's ``score`` replaces all Score plugins, and ``score_step`` runs it. Without one, that attribute is None.
+    ``answers`` notes what the users' code says, if decisions are kept.
     """
+
+    answers: "Answers | None" = None
 
     def __init__(
         self,
@@ -165,6 +170,17 @@ class Framework:
         handle._clock.when_read(partial(add_to_signature, plugin, handle._clock.version))
         self.plugin_objects[plugin.name] = objects
         return plugin
+
+    def without_users_code(self) -> "Framework":
+        """Return a view of this profile that filters and scores only with kubesim's own plugins."""
+        view = copy(self)
+        view.pre_filter = [plugin for plugin in self.pre_filter if not is_users_plugin(plugin)]
+        view.filter = [plugin for plugin in self.filter if not is_users_plugin(plugin)]
+        view.score = [plugin for plugin in self.score if not is_users_plugin(plugin)]
+        view.score_step = None
+        view.extenders = []
+        view._active_by_features = {}
+        return view
 
     def features(self, pod: PodInfo) -> int:
         """Return the feature bits of the Pod's spec, plus the bits of plugins that the state of the cluster makes relevant to every Pod."""

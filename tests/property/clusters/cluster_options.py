@@ -92,7 +92,9 @@ OPTIONS = (
     {"shuffle_ties": True},
 )
 # None of these may change a run. With ``config``, the cluster gets all of its options as one ``ClusterConfig``.
-PASSIVE_OPTIONS = OneOf({"debug": True}, {"record": False}, _values("timeline_entries_max", 0, 5), {"config": True})
+PASSIVE_OPTIONS = OneOf(
+    {"debug": True}, {"record": False}, _values("timeline_entries_max", 0, 5), {"keep_decisions": True}, {"config": True}
+)
 HOSTS = {
     MERGED: OneOf(*[{"control_planes": 3}] * 5, {"control_planes": 2, "etcd_members": maybe(3)}, {"etcd_members": 1}),
     "local_apiserver": rarely(True),

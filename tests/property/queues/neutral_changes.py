@@ -638,6 +638,7 @@ CHANGES = [
     setting(0.2, start_time="2030-06-01T12:00:00Z"),
     setting(0.2, start_ns=1_800_000_000 * SECOND),
     setting(0.2, images=["*"], proxy_mode="ipvs", balancing="source-hash", outage_errors="upstream", timeline_entries_max=0),
+    setting(0.1, keep_decisions=True),
     setting(3 * RARE, manifests=[{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "unused"}}]),
     setting(RARE, mode="cluster", progress=ignore_progress),
     setting(RARE, model=InstantModel(), kubelet=KubeletConfig(), controllers="*,-cronjob-controller", debug=True),

@@ -402,7 +402,7 @@ OPTIONS = {
     "progress": (1, _values("progress", False, False, ignore_progress)),
     "unused by a direct replay": (2, _one_of(
         {"proxy_mode": "ipvs"}, {"images": ["*"]}, {"timeline_entries_max": 0}, {"balancing": "source-hash"},
-        {"outage_errors": "upstream"},
+        {"outage_errors": "upstream"}, {"keep_decisions": True},
     )),
     "manifests": (1, _values("manifests", MANIFESTS)),
     "cluster": (2, _one_of(
