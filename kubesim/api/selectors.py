@@ -43,14 +43,21 @@ class Selector:
     """A compiled label selector. Call ``matches(labels)`` to test a set of labels.
 
     If ``requirements`` is None, the selector matches nothing. If it is empty, the selector matches everything. ``pairs`` lists the
-    label pairs that every matching object must have.
+    label pairs that every matching object must have. ``choices`` has a list of pairs for each ``in`` with several values, and a matching
+    object has one pair of each list.
     """
 
-    __slots__ = ("matches", "pairs", "requirements")
+    __slots__ = ("choices", "matches", "pairs", "requirements")
 
     def __init__(self, requirements: tuple[Requirement, ...] | None) -> None:
         self.requirements = requirements
-        self.pairs = [(key, values[0]) for key, operator, values in requirements or () if _is_exact(operator, values)]
+        self.pairs: list[tuple[str, str]] = []
+        self.choices: list[list[tuple[str, str]]] = []
+        for key, operator, values in requirements or ():
+            if _is_exact(operator, values):
+                self.pairs.append((key, values[0]))
+            elif operator == IN:
+                self.choices.append([(key, value) for value in dict.fromkeys(values)])
         self.matches: Matcher = _compile(requirements, self.pairs)
 
     @property

@@ -12,7 +12,7 @@ from kubesim._core.observe.tally import is_removal
 from kubesim._core.store.revision_store import Listener, RevisionStore
 from kubesim.api.meta import key_of, labels_of, namespace_of
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.api.selectors import EQUALS, IN, Requirement, Selector
+from kubesim.api.selectors import Selector
 from kubesim.apiserver.metadata import stored_object
 from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request
@@ -33,7 +33,7 @@ class _Group:
         self.resource = resource
         self.order = order
         self.expiry_listener: Listener | None = None
-        self.index: SelectorIndex[tuple[int, Selector]] = SelectorIndex()  # by a watch's number and one of its ``_alternatives``
+        self.index: SelectorIndex[int] = SelectorIndex()  # by a watch's number
         self.numbers_by_key: dict[str, set[int]] = {}  # the watches that select each object
 
     def calls_of_write(self, request: Request, obj: Object, revision: int) -> Iterator[Call]:
@@ -50,7 +50,7 @@ class _Group:
         """Record which watches select an object now. Yield their calls, and those of the watches that no longer select it."""
         key = key_of(obj)
         before = self.numbers_by_key.pop(key, set())
-        now = set() if is_removed else {number for number, _ in self.index.selecting(namespace_of(obj), labels_of(obj))}
+        now = set() if is_removed else set(self.index.selecting(namespace_of(obj), labels_of(obj)))
         if now:
             self.numbers_by_key[key] = now
         for number in now:
@@ -70,15 +70,13 @@ class Watches:
         self._store = store
         self._enqueue = enqueue
         self._groups: list[_Group] = []
-        self.by_number: dict[int, tuple[_Group, list[Selector]]] = {}
+        self.by_number: dict[int, _Group] = {}
 
     def add(self, number: int, resource: str, namespace: str, selector: Selector, present: list[Object], order: WriteOrder | None) -> None:
         """Begin a watch, which selects the objects ``present`` now. ``order`` is needed if there are several apiservers."""
         group = self._group_for(resource, order)
-        alternatives = _alternatives(selector)
-        self.by_number[number] = group, alternatives
-        for each in alternatives:
-            group.index.set((number, each), each, [namespace] if namespace else None)
+        self.by_number[number] = group
+        group.index.set(number, selector, [namespace] if namespace else None)
         for obj in present:
             group.numbers_by_key.setdefault(key_of(obj), set()).add(number)
 
@@ -97,9 +95,8 @@ class Watches:
 
     def remove(self, number: int) -> None:
         """End a watch."""
-        group, alternatives = self.by_number.pop(number)
-        for each in alternatives:
-            group.index.remove((number, each))
+        group = self.by_number.pop(number)
+        group.index.remove(number)
         for numbers in group.numbers_by_key.values():
             numbers.discard(number)
         if not group.index.selectors:
@@ -127,12 +124,3 @@ class Watches:
     def _report(self, calls: Iterable[Call]) -> None:
         for number, event in sorted(calls, key=itemgetter(0)):
             self._enqueue(number, event)
-
-
-def _alternatives(selector: Selector) -> list[Selector]:
-    """Return selectors that together match what ``selector`` does. The index needs an exact label, so ``app in (a,b)`` becomes two."""
-    requirements = selector.requirements or ()
-    for key, operator, values in requirements:
-        if operator == IN and not selector.pairs:
-            return [Selector((*requirements, Requirement(key, EQUALS, (value,)))) for value in values]
-    return [selector]

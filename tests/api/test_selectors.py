@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim.api import selectors
+from kubesim.api.selector_index import SelectorIndex
 
 MATCHES = [
     ("", {}, True),
@@ -152,3 +153,12 @@ def test_fields() -> None:
     assert matches({"node": "n,1", "phase": "Running"})
     assert not matches({"node": "n,1", "phase": "Failed"})
     assert selectors.compile_fields((), {})({})
+
+
+def test_an_index_files_in_with_several_values_under_each_of_them():
+    index = SelectorIndex()
+    for number in range(50):
+        index.set(number, selectors.parse(f"tier=web,app in (app-{number},canary-{number})"), None)
+    labels = {"tier": "web", "app": "canary-7"}
+    assert index.selecting("shop", labels) == (7,)
+    assert len(index.candidates("shop", labels)) <= 2

@@ -57,7 +57,7 @@ CONTAINER = {
 }
 
 POD_LABELS = {"app": OneOf("a", maybe("b")), "tier": maybe("a", "b")}
-POD_EXPRESSION = {"key": OneOf("app", "tier"), "operator": OneOf("In", "NotIn"), "values": ["a"]}
+POD_EXPRESSION = {"key": OneOf("app", "tier"), "operator": OneOf("In", "NotIn"), "values": ["a", maybe("b", "c")]}
 TOPOLOGY = {
     "topologyKey": OneOf("zone", "disk", HOST),
     "labelSelector": OneOf(OneOf(None, {}), {"matchLabels": POD_LABELS}, {"matchExpressions": [POD_EXPRESSION]}),

@@ -14,15 +14,15 @@ cdef class SelectorIndex:
     cpdef set(self, key, selector, namespaces):
         """Add or replace the selector for a key, limited to some namespaces (None: all)."""
         cdef dict buckets
-        cdef list pairs = selector.pairs or [None], locations = []
+        cdef list locations = []
         self.remove(key)
         self.set_count += 1
         self.selectors[key] = selector
         for namespace in (None,) if namespaces is None else namespaces:
             buckets = self.buckets.setdefault(namespace, {})
-            pair = least_used(pairs, buckets)
-            buckets.setdefault(pair, {})[self.set_count] = key
-            locations.append((namespace, pair, self.set_count))
+            for pair in least_used(selector, buckets):
+                buckets.setdefault(pair, {})[self.set_count] = key
+                locations.append((namespace, pair, self.set_count))
         self.locations[key] = tuple(locations)
 
     cpdef remove(self, key):
@@ -54,11 +54,20 @@ cdef class SelectorIndex:
         return found
 
 
-cdef object least_used(list pairs, dict buckets):
-    best = pairs[0]
-    for pair in pairs[1:]:
-        if len(buckets.get(pair, ())) < len(buckets.get(best, ())):
-            best = pair
+cdef list least_used(selector, dict buckets):
+    """Return pairs of which each matching object has one, and under which few selectors are filed. None stands for any labels."""
+    cdef list best = [None]
+    cdef Py_ssize_t count, best_count = -1
+    for pair in <list> selector.pairs:
+        count = len(buckets.get(pair, ()))
+        if best_count < 0 or count < best_count:
+            best[0] = pair
+            best_count = count
+    for pairs in <list> selector.choices:
+        count = sum([len(buckets.get(pair, ())) for pair in pairs])
+        if pairs and (best_count < 0 or count < best_count):
+            best = pairs
+            best_count = count
     return best
 
 

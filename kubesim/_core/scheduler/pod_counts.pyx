@@ -79,6 +79,10 @@ cdef class PodCounts:
             with_pair = groups_with(self, label, value)
             if len(with_pair) < len(candidates):
                 candidates = with_pair
+        for pairs in selector.choices:
+            by_value = [groups_with(self, label, value) for label, value in pairs]
+            if sum(map(len, by_value)) < len(candidates):
+                candidates = {key: group for with_pair in by_value for key, group in with_pair.items()}
         for key, group in candidates.items():
             if matches(self, query, key):
                 group.counters += (counter,)
