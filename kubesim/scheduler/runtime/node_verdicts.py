@@ -61,13 +61,13 @@ class _RawScores:
 class FrozenVerdicts:
     """A copy of a ``NodeVerdicts``, which later changes of the nodes do not affect."""
 
-    def __init__(self, table: NodeTable, filters: list[tuple[Plugin, Any]], verdicts: list[int]) -> None:
-        self.filters, self._verdicts = filters, verdicts[: table.row_count]
+    def __init__(self, table: NodeTable, filters: list[tuple[Plugin, Any]], verdict_N: Ints) -> None:
+        self.filters, self._verdicts = filters, verdict_N[: table.row_count].copy()
         self.row_count, self.node_count, self.alive_N = table.row_count, table.node_count, table.alive_N.copy()
 
     def codes(self) -> dict[int, Ints]:
         """Return, by the index of each filter, its reason code on the rows that it is the first to reject."""
-        index_N, code_N = np.divmod(np.array(self._verdicts, np.int64), CODES_PER_FILTER)
+        index_N, code_N = np.divmod(self._verdicts, CODES_PER_FILTER)
         return {index: np.where(index_N == index, code_N, 0) for index in range(len(self.filters))}
 
 
@@ -104,7 +104,7 @@ class NodeVerdicts(Mask):
         for row in set(rows):
             for scores in self._scores:
                 scores.update(row)
-            old, new = self._verdicts[row], self._evaluate(row)
+            old, new = self._verdicts.item(row), self._evaluate(row)
             if old != new:
                 self._verdicts[row] = new
                 self.open_N[row] = new == PASSED
@@ -129,10 +129,11 @@ class NodeVerdicts(Mask):
             code_N = plugin.filter(state, None)  # a reason code per row; 0 for the rows that pass
             if code_N.any():
                 np.copyto(in_use, CODES_PER_FILTER * index + code_N, where=(in_use == PASSED) & (code_N != 0))
-        self._verdicts: list[int] = verdict_N.tolist()
+        self._verdicts: Ints = verdict_N
         self.open_N: Bools = verdict_N == PASSED
-        rejecting_verdicts = verdict_N[verdict_N > PASSED].tolist()
-        self._counts = Counter(rejecting_verdicts)  # verdict -> the number of rows
+        rejecting_verdicts = verdict_N[verdict_N > PASSED]
+        counts = np.bincount(rejecting_verdicts)
+        self._counts = Counter({verdict: counts.item(verdict) for verdict in counts.nonzero()[0].tolist()})  # the rows of each verdict
         self.rejected_count = len(rejecting_verdicts)
         self._reject = None
         self._scores = [_RawScores(*each, table) for each in self._scoring]
