@@ -236,3 +236,21 @@ def test_rack_size_divides_the_nodes_of_a_row():
     nodes = [{"name": "a", "count": 3, "rack_size": 2, **size}, {"name": "b", **size}, {"name": "c", "count": 2, "rack_size": 18, **size}]
     labels = [node["metadata"]["labels"].get("rack") for node in kubesim.read_trace(PAIR, nodes).nodes]
     assert labels == ["rack-1", "rack-1", "rack-2", None, "rack-3", "rack-3"]
+
+
+@pytest.mark.slow
+def test_the_default_queue_does_not_retry_every_waiting_gang_at_each_end():
+    topologies = ("rack", "rack:2", "rack")
+    jobs = [gang(f"j{number}", number, 300 + 7 * number, 4, topology=topologies[number % 3]) for number in range(45)]
+    results = kubesim.replay(jobs, racks(a=5, b=6))
+    assert sum(results.scheduler_routes.python.values()) < 3 * len(results.pods)
+    with_all_retries = kubesim.replay(jobs, racks(a=5, b=6), backlog="upstream")
+    assert starts(results) == starts(with_all_retries)
+
+
+def test_a_gang_with_smaller_segments_passes_one_that_waits_for_a_rack():
+    jobs = [gang("pinned", 0, 900, 1, node_selector="rack=a"), gang("first", 1, 100, 4, topology="rack")]
+    jobs += [gang("held", 2, 900, 1, node_selector="rack=b"), gang("whole", 3, 10, 4, topology="rack")]
+    jobs += [gang("pairs", 4, 10, 4, topology="rack:2")]
+    *_, whole, pairs = starts(kubesim.replay(jobs, racks(a=4, b=4)))
+    assert pairs < 200 < whole

@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 
 from kubesim._core.scheduler.backlog import GANGS, NO_SLOT, Backlog
 from kubesim._core.scheduler.gang_room import UNLIMITED, Refusals, Role, WaitingGang
+from kubesim.api.segments import topology_of
 from kubesim.scheduler.backlog.classes import PodClass, PodClasses
 from kubesim.scheduler.backlog.device_needs import device_needs
 from kubesim.scheduler.backlog.gang_relations import GangRelations
@@ -68,12 +69,12 @@ class GangScreen:
         traits = []
         for pod, needs in zip(members, all_needs):
             ports = tuple((address, protocol, port_numbers.get(port, port)) for address, protocol, port in pod.facts.host_ports)
-            constraints = (ports, relations.traits_of(pod), *map(common.get, _named_claims(pod)))
+            constraints = (ports, topology_of(pod.labels, pod.facts.spec), relations.traits_of(pod), *map(common.get, _named_claims(pod)))
             requests = (tuple(self._handle.table.demand(pod.facts).items()), self._gpu_need(pod, filters))
             traits.append(Traits(self._class_of(pod, filters, needs, relations), constraints, requests))
 
         depends_on_others = relations.has_relations or bool(port_numbers)
-        has_equals = is_complete and not filters.user_code.may_run and not (depends_on_others and self._handle.nominated)
+        has_equals = is_complete and not filters.has_unknown_code and not (depends_on_others and self._handle.nominated)
         slot = self._new_slot(gang, traits, relations, has_equals)
         self._watches.add(slot, [*relations.own_selectors, *(source for needs in all_needs for source in needs.sources)])
         if relations.has_relations:

@@ -34,6 +34,7 @@ from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.plugins.volume_binding import UNCONDITIONAL_EVENTS, VolumeBinding
 from kubesim.scheduler.plugins.volumes.claims import is_free
 from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.runtime.gang_topology import GangTopology
 from kubesim.scheduler.runtime.profile_filters import PORTS, VOLUME_FILTERS, ProfileFilters
 from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, STORAGE, STORAGE_RESOURCES, Ints, PodInfo
 from kubesim.scheduler.state.resource_claims import allocation_of, consumers_of
@@ -93,6 +94,11 @@ class BacklogScreen:
             key: The key under which to cache the class, if the class depends only on the Pod's tolerations and node selectors.
         """
         filters = self._filters[pod.facts.scheduler_name]
+        gang = self._gang_of(pod) if pod.facts.group else None
+        if gang is not None and GangTopology.name in rejected_by:
+            # A topology only takes room away. So the gang waits at least until enough members have room, and as long as equal gangs do.
+            rejected_by = tuple(name for name in rejected_by if name != GangTopology.name)
+            copies = WHOLE_GANG
         # *Per-node plugins* rejected the Pod and are not covered by a mask, so they must be called for each node. The result is None if one
         # of them cannot be predicted even that way.
         per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)
@@ -103,7 +109,6 @@ class BacklogScreen:
         ports = pod.facts.host_ports if filters.checks_ports and PORTS in rejected_by else ()
         plain = PodClass(pod.copy(), filters, preempts, per_node_plugins, ports=ports)
 
-        gang = self._gang_of(pod) if pod.facts.group else None
         if gang is None:
             slot = self._admit_to_first(self._classes_for(plain, rejected_by), pod, rejected_by, 1, key)
         else:

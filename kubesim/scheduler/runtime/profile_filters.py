@@ -38,6 +38,7 @@ class ProfileFilters:
         volumes: The volume plugins that are enabled.
         verdicts: The profile's cache of the filter results that depend only on a Pod's tolerations and node selectors.
         topology: PodTopologySpread and InterPodAffinity, by name.
+        has_unknown_code: Whether an extender, or a plugin that is neither built in nor GangTopology, takes part in decisions.
         has_custom_post_filter: If true, a failed attempt may have effects that the backlog screen cannot predict.
     """
 
@@ -54,6 +55,9 @@ class ProfileFilters:
         self.devices = next((plugin for plugin in built_in.values() if isinstance(plugin, DynamicResources)), None)
         self.volumes = [plugin for name, plugin in built_in.items() if name in VOLUME_FILTERS]
         self.user_code = framework.user_code
+        self.has_unknown_code = bool(framework.extenders) or any(
+            each is not framework.gang_topology for each in self.user_code.not_built_in
+        )
         self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self._post_filters = framework.post_filter
