@@ -25,7 +25,7 @@ from bench.figures import ROOT, figure, markdown
 CLIENT = ROOT / ".build" / "etcd-client"
 KUBESIM = [sys.executable, "-m", "kubesim", "etcd"]
 WRITES = {"Put of 256 bytes": ["-value-bytes=256"], "Kubernetes' transaction, 2 KB": ["-value-bytes=2048", "-txn"]}
-WRITES_PER_ROUND = 5_120
+WRITES_PER_ROUND = 10_240  # more than the writes between two snapshots, so that each round has one
 READY_TEXTS = ("serves clients at", "ready to serve client")
 POLL_SECONDS = 0.02
 START_SECONDS_MAX = 120
