@@ -84,6 +84,36 @@ def test_an_interrupted_build_is_resumed_without_its_half_written_files(project)
     assert build(project, CFLAGS="-O0") == ["_cython", "one"]
 
 
+def test_the_first_half_is_resumed_and_new_options_reach_the_second(project):
+    (project / "kubesim/_core/raft").mkdir()
+    (project / "kubesim/_core/raft/__init__.py").touch()
+    (project / "kubesim/_core/raft/two.pyx").write_text("TWO = 2\n")
+    assert build(project, KUBESIM_FIRST="1", MISHAP="KILL", VICTIM="*/one.*.so") == ["_cython", "one"]
+    assert build(project, KUBESIM_FIRST="1") == ["one"]
+    assert (project / "kubesim/_core/.unfinished").exists()
+    assert build(project) == ["two"]
+    assert not (project / "kubesim/_core/.unfinished").exists()
+
+    assert build(project, KUBESIM_FIRST="1", CFLAGS="-O0") == ["_cython", "one"]
+    assert build(project, CFLAGS="-O0") == ["two"]
+
+
+def test_a_module_of_the_second_half_says_how_to_finish_the_build(project):
+    for name in ("__init__.py", "unfinished.py"):
+        shutil.copy(ROOT / "kubesim/_core" / name, project / "kubesim/_core")
+    for name in ("_cython.py", ".unfinished"):
+        (project / "kubesim/_core" / name).touch()
+    message = run(project, sys.executable, "-S", "-c", "import kubesim._core.tiny.one").stderr
+    assert f"kubesim._core.tiny.one is not compiled yet. To finish the build, run `make build` in {project}" in message
+
+
+def test_the_build_counts_its_translations_and_its_modules(project):
+    pytest.importorskip("Cython")
+    compiler = script(project / "fake-cc", FAKE_COMPILER)
+    done = run(project, sys.executable, "setup.py", "build_ext", "--inplace", CC=compiler, JOBS="1")
+    assert [line for line in done.stderr.splitlines() if " of 2 " in line] == ["translated 2 of 2 modules", "compiled 2 of 2 modules"]
+
+
 def test_no_module_is_begun_after_one_has_failed(project):
     no_signal = "0"
     assert build(project, MISHAP=no_signal, VICTIM="*/_cython.o") == []

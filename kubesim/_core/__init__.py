@@ -9,6 +9,10 @@ if os.environ.get("KUBESIM_CHECKED") == "1":  # a variable, so that child proces
     from kubesim._core.checked import CheckedModules
 
     sys.meta_path.insert(0, CheckedModules())
+elif os.path.exists(os.path.join(__path__[0], ".unfinished")):  # setup.py has built only the first half
+    from kubesim._core.unfinished import MissingModules
+
+    sys.meta_path.append(MissingModules())
 
 try:
     import_module("kubesim._core._cython")  # every other extension needs this one
