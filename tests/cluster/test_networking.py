@@ -153,7 +153,7 @@ def test_without_an_apiserver_only_its_own_service_fails(options):
 def test_an_egress_policy_sees_the_port_of_the_apiserver_itself(port, outcome):
     spec = {"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"ports": [{"port": port}]}]}
     cluster = with_client({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "api"}, "spec": spec})
-    assert cluster.connect("client", "https://kubernetes.default").outcome == outcome
+    assert cluster.connect("client", "https://10.96.0.1").outcome == outcome
 
 
 @pytest.mark.parametrize("source", [None, "client", "web"])
@@ -311,25 +311,26 @@ def test_the_hops_promise_no_rule_on_a_deleted_node(cluster):
 
 
 @pytest.mark.parametrize(
-    ("rule", "warning_count"),
+    ("rule", "resolves"),
     [
-        ({"ports": [{"port": 53, "protocol": "TCP"}]}, 1),
-        ({"to": [{"podSelector": {}}]}, 1),
-        ({"to": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}]}, 0),
-        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"port": 53, "protocol": "UDP"}]}, 0),
-        ({"ports": [{"port": 1, "endPort": 1024, "protocol": "UDP"}]}, 0),
-        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"port": 1, "endPort": 1024, "protocol": "UDP"}]}, 0),
-        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"protocol": "UDP"}]}, 0),
-        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"port": 54, "endPort": 1024, "protocol": "UDP"}]}, 1),
+        ({"ports": [{"port": 53, "protocol": "TCP"}]}, False),
+        ({"to": [{"podSelector": {}}]}, False),
+        ({"to": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}]}, True),
+        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"port": 53, "protocol": "UDP"}]}, True),
+        ({"ports": [{"port": 1, "endPort": 1024, "protocol": "UDP"}]}, True),
+        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"port": 1, "endPort": 1024, "protocol": "UDP"}]}, True),
+        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"protocol": "UDP"}]}, True),
+        ({"to": [{"ipBlock": {"cidr": "10.0.0.2/32"}}], "ports": [{"port": 54, "endPort": 1024, "protocol": "UDP"}]}, False),
     ],
 )
-def test_lookups_without_an_egress_rule_for_dns_succeed_with_one_warning(cluster, rule, warning_count):
+def test_lookups_without_an_egress_rule_for_dns_time_out(cluster, rule, resolves):
     assert cluster.connect("client", "http://web")
     spec = {"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"ports": [{"port": 8080}]}, rule]}
     cluster.apply({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "out"}, "spec": spec})
-    for each in (cluster.fork(), cluster, cluster):
-        assert each.connect("client", "http://web")
-        assert sum("no rule for DNS" in warning for warning in each.warnings) == warning_count
+    connection = cluster.connect("client", "http://web")
+    assert bool(connection) == resolves
+    assert ("no rule for DNS" in connection.hops[-1]) != resolves
+    assert cluster.connect("client", f"http://{cluster.get('Service', 'web')['spec']['clusterIP']}")
 
 
 def test_lookups_stay_with_one_members_store_during_a_rollout():
