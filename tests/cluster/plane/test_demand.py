@@ -210,3 +210,12 @@ def test_a_point_that_may_group_thousands_is_refused(tmp_path):
 def test_a_demand_needs_a_workload():
     with pytest.raises(ApiError, match="not found"):
         Cluster(nodes=0).set_demand("Deployment", "web", cpu=1)
+
+
+def test_a_series_whose_changes_have_all_passed_is_refused():
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.deployment("web", 1))
+    cluster.run_for("30m")
+    with pytest.raises(ValueError, match="last changes at 15m"):
+        cluster.set_demand("Deployment", "web", cpu=[(0, 0.5), ("5m", 10), ("15m", 0.5), ("1h", 0.5)])
+    cluster.set_demand("Deployment", "web", cpu=[(0, 1), ("5m", 1)], memory=[(0, "1Gi"), ("31m", "2Gi")])
