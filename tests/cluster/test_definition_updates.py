@@ -134,3 +134,36 @@ def test_a_policy_gets_its_parameter_in_the_version_that_it_names(upgraded):
     upgraded.apply({**header, "kind": "ValidatingAdmissionPolicyBinding", "spec": binding})
     with pytest.raises(ValueError, match="denied request: size 3"):
         upgraded.apply(secret_of(upgraded.get("App", "shop")))
+
+
+def sized_definition(maximum, *versions):
+    size = {"type": "integer", "maximum": maximum}
+    spec = {"type": "object", "required": ["size"], "properties": {"size": size, "tier": {"type": "string"}}}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
+    served = [{"name": name, "served": True, "storage": name == "v1", "schema": schema} for name in ("v1", *versions)]
+    return CRD | {"spec": CRD["spec"] | {"versions": served}}
+
+
+@pytest.mark.parametrize(
+    ("refused", "message"),
+    [
+        (app("b") | {"spec": {"size": 99}}, "less than or equal to 5"),
+        (app("b") | {"apiVersion": "example.com/v2", "spec": {"size": 99}}, "less than or equal to 5"),
+        (app("b") | {"spec": {"tier": "gold"}}, "size: Required"),
+        (app("c") | {"metadata": {"name": "c", "namespace": "absent"}, "spec": {"size": 1}}, "add the Namespace"),
+    ],
+)
+def test_a_refused_manifest_with_a_changed_definition_writes_nothing(refused, message):
+    cluster = Cluster(nodes=0)
+    cluster.apply(sized_definition(10), app("a") | {"spec": {"size": 1}}, app("b") | {"spec": {"size": 1}})
+    before = [cluster.get("CustomResourceDefinition", NAME), cluster.list("App")]
+    with pytest.raises(ValueError, match=message):
+        cluster.apply(sized_definition(5, "v2"), app("a") | {"spec": {"size": 2}}, refused)
+    assert [cluster.get("CustomResourceDefinition", NAME), cluster.list("App")] == before
+
+
+def test_an_unchanged_value_passes_a_stricter_definition():
+    cluster = Cluster(nodes=0)
+    cluster.apply(sized_definition(10), app("a") | {"spec": {"size": 9}})
+    cluster.apply(sized_definition(5), app("a") | {"spec": {"size": 9, "tier": "gold"}})
+    assert cluster.get("App", "a")["spec"] == {"size": 9, "tier": "gold"}

@@ -30,6 +30,7 @@ class Version(NamedTuple):
         is_pending: Whether the manifest installs or changes its CustomResourceDefinition, which has not been applied yet.
         skips_webhook: Whether a conversion only replaces the apiVersion, because the user has supplied no implementation (a Python
             function or a real program) of the conversion webhook that it needs.
+        has_webhook: Whether the CustomResourceDefinition converts between its versions with a webhook.
     """
 
     manifest_kind: Kind
@@ -37,6 +38,7 @@ class Version(NamedTuple):
     convert: Callable[[Object], Object] | None = None
     is_pending: bool = False
     skips_webhook: bool = False
+    has_webhook: bool = False
 
 
 class Versions:
@@ -95,7 +97,8 @@ class Versions:
             text = f"its conversion webhook is not called; objects keep only the fields that {stored['name']} has too"
             source = f"CustomResourceDefinition {kind.resource}"
             self.warnings.append(Problem(source, text, code=WEBHOOKS_NOT_CALLED, subject=kind.resource))
-        return Version(kind, kind, is_pending=is_pending, skips_webhook=skips_webhook)
+        has_webhook = conversion.webhook_client_config(definition) is not None
+        return Version(kind, kind, is_pending=is_pending, skips_webhook=skips_webhook, has_webhook=has_webhook)
 
     def _has_handler(self, request: OutboundRequest) -> bool:
         """Whether the user has implemented this webhook, as a registered Python function or as a real program on this machine."""
