@@ -12,23 +12,31 @@ class HeldLeases:
 
     After a restart, the program would wait until its former Lease expires, usually for 15 s. By then kubesim would have stopped waiting for
     it, and any faults that follow the restart would be over. So the Lease is released, which is safe because the former holder is dead.
+    A Lease that the program has written but never renewed is only data, such as the name of a database's primary, and stays as it is.
     """
 
     def __init__(self, plane: ControlPlane) -> None:
         self._plane = plane
-        self._holders: dict[tuple[str, str], str] = {}  # (namespace, name) -> the holderIdentity that the program last wrote
+        self._written: dict[tuple[str, str], Object] = {}  # (namespace, name) -> the Lease as the program last wrote it
+        self._renewed: dict[tuple[str, str], str] = {}  # (namespace, name) -> the holderIdentity for which it last renewed the Lease
 
     def on_write(self, lease: Object) -> None:
         """Record a Lease that the program has written."""
-        self._holders[meta.namespace_of(lease), meta.name_of(lease)] = _holder(lease)
+        key = (meta.namespace_of(lease), meta.name_of(lease))
+        earlier = self._written.get(key, {})
+        self._written[key] = lease
+        if _holder(earlier) == _holder(lease) and _renew_time(earlier) != _renew_time(lease):
+            self._renewed[key] = _holder(lease)
 
     def holds(self, namespace: str, name: str) -> bool:
         """Whether the program holds a Lease."""
-        return (namespace, name) in self._holders
+        return (namespace, name) in self._written
 
     def release(self) -> None:
-        """Clear the holder of each Lease, unless another candidate has acquired it meanwhile."""
-        holders, self._holders = self._holders, {}
+        """Clear the holder of each renewed Lease, unless another candidate has acquired it meanwhile."""
+        holders = self._renewed
+        self._renewed = {}
+        self._written = {}
         for (namespace, name), holder in holders.items():
             if holder and _holder(self._plane.apiserver.peek(LEASES, namespace, name) or {}) == holder:
                 patch = {"spec": {"holderIdentity": ""}}
@@ -39,3 +47,7 @@ class HeldLeases:
 
 def _holder(lease: Object) -> str:
     return str((lease.get("spec") or {}).get("holderIdentity") or "")
+
+
+def _renew_time(lease: Object) -> object:
+    return (lease.get("spec") or {}).get("renewTime")
