@@ -23,7 +23,8 @@ from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.applying.apply import Applier
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.config import configure
+from kubesim.cluster.config import ClusterConfig, configure
+from kubesim.cluster.copies import configure_copy
 from kubesim.cluster.plane import metrics_api
 from kubesim.cluster.plane.assemble import LocalControlPlane
 from kubesim.cluster.plane.bundled_crds import DEFINITIONS
@@ -59,7 +60,7 @@ from kubesim.server.apiserver.storage.remote import ExternalEtcd, ReplicaServer
 from kubesim.server.apiserver.ui.history import History
 from kubesim.server.apiserver.ui.page import Page
 from kubesim.server.event_loop import loop_factory
-from kubesim.snapshot import Snapshot, read_snapshot
+from kubesim.snapshot import read_snapshot
 from kubesim.workload.hooks import as_installed
 from kubesim.workload.manifests import from_objects
 from kubesim.workload.render import render
@@ -137,10 +138,8 @@ class Process:
         try:
             tokens = read_token_file(flags.token_auth_file) if flags.token_auth_file else {}
             policy = read_policy(flags.audit_policy_file) if flags.audit_policy_file else None
-            nodes = int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes
-            options: dict[str, Any] = {"nodes": nodes, "control_planes": flags.control_planes, "etcd_members": flags.etcd_members}
-            options |= {"feature_gates": flags.feature_gates, **flags.cluster}
-            config = configure(**options, seed=flags.seed, zones=flags.zones, snapshot=self._read_dumps())
+            config = self._configure()
+            flags = self.flags
             definitions = config.snapshot.all(DEFINITIONS) if config.snapshot else ()
             render_for_cluster = partial(render, release=config.release, definitions=definitions)
             manifest = as_installed(load(*self._sources, render=render_for_cluster, recursive=flags.recursive))
@@ -181,16 +180,26 @@ class Process:
             show("resuming the stored cluster")
             await self.clock.advance(RESUME_NS)
 
-    def _read_dumps(self) -> Snapshot | None:
-        """Read the cluster dumps of ``--from``, if any. Their Service CIDR replaces ``--service-cluster-ip-range``."""
-        if not self.flags.dumps:
-            return None
-        snapshot = read_snapshot(*self.flags.dumps)
-        self.flags = replace(self.flags, service_cluster_ip_range=snapshot.service_cidr)
+    def _configure(self) -> ClusterConfig:
+        """Return the cluster's configuration. With ``--from``, the flags take over what the dumps say. Raises ValueError."""
+        flags = self.flags
+        nodes = int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes
+        options: dict[str, Any] = {"nodes": nodes, "control_planes": flags.control_planes, "etcd_members": flags.etcd_members}
+        options |= {"feature_gates": flags.feature_gates, "zones": flags.zones, **flags.cluster}
+        if "seed" not in flags.omitted:
+            options["seed"] = flags.seed
+        if not flags.dumps:
+            return configure(**options)
+        snapshot = read_snapshot(*flags.dumps)
+        config, warnings = configure_copy(snapshot, {**options, "autoscaler": None, "debug": False})
         if "autoscaler" in snapshot.options:
-            snapshot.warnings.append("a served cluster runs no node autoscaler, so that of the saved cluster is left out")
-        warn(snapshot.warnings)
-        return snapshot
+            warnings.append("a served cluster runs no node autoscaler, so that of the saved cluster is left out")
+        if snapshot.options.get("debug"):
+            warnings.append("a served cluster has no debug mode, so that of the saved cluster is left out")
+        warn([*snapshot.warnings, *warnings])
+        controllers = config.controllers if "controllers" in flags.omitted else flags.controllers
+        self.flags = replace(flags, service_cluster_ip_range=snapshot.service_cidr, controllers=controllers)
+        return config
 
     def _start_outbound(self, server: ApiServer, runs_kubelets: bool) -> None:
         """Give the apiserver an HTTP client for webhooks and aggregated APIs."""
