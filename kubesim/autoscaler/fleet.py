@@ -49,7 +49,7 @@ class Fleet:
 
     def __init__(self, view: View, cloud: Cloud, environment: Environment) -> None:
         self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
-        self.history = History()
+        self.history = History([offering.template.node for offering in cloud.offerings])
         self.pool_indexes = {pool.name: index for index, pool in enumerate(cloud.pools)}
         self.sizes: Counter[str] = Counter()
         self.starting: set[str] = set()

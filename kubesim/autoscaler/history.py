@@ -55,6 +55,7 @@ class History:
     """The record of one autoscaler.
 
     Attributes:
+        launchable: A Node of each type that the autoscaler can launch.
         changes: Launches and removals, in order.
         lifetimes: The lifetime of every node by name, including nodes that are not autoscaled.
         waits_ns: The wait of each Pod that was bound to a node that became ready while the Pod was unschedulable.
@@ -63,7 +64,8 @@ class History:
         has_acted: Whether a launched node became ready, or the autoscaler chose to remove a node, since ``restart``.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, launchable: Sequence[Object] = ()) -> None:
+        self.launchable = launchable
         self.changes: list[Change] = []
         self.lifetimes: dict[str, Lifetime] = {}
         self.waits_ns: list[int] = []

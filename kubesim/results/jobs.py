@@ -25,7 +25,7 @@ from kubesim.results.attempts import Times
 from kubesim.results.columns import DictEncoded, in_units, seconds
 from kubesim.results.metrics import statistics
 from kubesim.results.node_history import NodeVersions
-from kubesim.results.oversized import NodeSizes, oversized_warning
+from kubesim.results.oversized import NodeSizes, largest_requests, oversized_warning
 from kubesim.results.pod_columns import PodColumns, as_index, trace_amounts
 from kubesim.results.table import Table
 from kubesim.workload.traces.trace import NEVER, Trace
@@ -76,13 +76,21 @@ class Jobs:
         jobs = np.flatnonzero(is_asked_J)
         return np.union1d(self._node_sizes.oversized(trace, jobs), self._node_sizes.exceeding_domains(trace, jobs))
 
+    @cached_property
+    def hopeless(self) -> Any:
+        """The pending jobs, and those cancelled before their start, that are too large for the nodes that they may use."""
+        if not self.outcomes.pending_count and self.trace.nominal.cancel_after_ns_J is None:
+            return np.zeros(0, np.int64)
+        trace = self.trace.nominal
+        is_cancelled_J = self._state.is_in("Cancelled") & (self._started_ns_J == NEVER)
+        if self._nodes.launchable and is_cancelled_J.any():  # the job may have left before the autoscaler launched its node
+            is_cancelled_J &= NodeSizes(self._nodes.launchable).fitting_counts(largest_requests(trace, np.arange(self.count))) == 0
+        is_asked_J = self._state.is_in("Pending") | is_cancelled_J
+        return np.union1d(self._oversized(is_asked_J), self._node_sizes.excluded(trace, np.flatnonzero(is_asked_J)))
+
     def oversized_warnings(self) -> list[str]:
-        """Return one warning if some pending jobs are too large for the nodes that they may use, or else none."""
-        if not self.outcomes.pending_count:
-            return []
-        is_pending_J = self._state.is_in("Pending")
-        jobs = np.union1d(self._oversized(is_pending_J), self._node_sizes.excluded(self.trace.nominal, np.flatnonzero(is_pending_J)))
-        return [oversized_warning(self.trace.nominal, jobs, self.count, self._node_sizes)] if len(jobs) else []
+        """Return one warning if some jobs are hopeless, or else none."""
+        return [oversized_warning(self.trace.nominal, self.hopeless, self.count, self._node_sizes)] if len(self.hopeless) else []
 
     def metrics(self) -> dict[str, Any]:
         """Return the metrics of the jobs."""

@@ -29,9 +29,13 @@ Nodes = Mapping[str, Sequence[NodeState]]
 
 
 class NodeVersions:
-    """The versions that each node has had so far. Runs on the same fixed nodes can share them."""
+    """The versions that each node has had so far. Runs on the same fixed nodes can share them.
 
-    def __init__(self, nodes: Nodes) -> None:
+    ``launchable`` has a Node of each type that the run's autoscaler can add.
+    """
+
+    def __init__(self, nodes: Nodes, launchable: Sequence[Object] = ()) -> None:
+        self.launchable = launchable
         self.states = {name: list(states) for name, states in nodes.items()}  # a copy, since the run may go on
         self.names = tuple(nodes)
         self.objects = list(map(_last_object, self.states.values()))
@@ -49,7 +53,7 @@ class NodeVersions:
     def until(self, end_ns: int) -> "NodeVersions":
         """Return each node's first version, and the others up to a time."""
         kept = {name: [first, *(each for each in others if each.time_ns <= end_ns)] for name, (first, *others) in self.states.items()}
-        return NodeVersions(kept)
+        return NodeVersions(kept, self.launchable)
 
     def offer_VO(self, resources: tuple[str, ...]) -> Any:
         """Return what each version offers, as ``NodeStates`` takes it."""

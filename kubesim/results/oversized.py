@@ -58,7 +58,7 @@ class NodeSizes:
         """Return those of some jobs that are too large. Without any node, none is."""
         if not self._sizes:
             return job_J[:0]
-        fits_nowhere_J = self.fitting_counts(_requests(trace, trace.first_pod_J[job_J])) == 0
+        fits_nowhere_J = self.fitting_counts(largest_requests(trace, job_J)) == 0
         smallest = _requests(trace, trace.first_pod_J[job_J] + trace.size_J[job_J] - 1)
         is_gang_too_large_J = trace.gang_J[job_J] & (self.fitting_counts(smallest) < trace.size_J[job_J])
         return job_J[fits_nowhere_J | is_gang_too_large_J]
@@ -77,7 +77,7 @@ class NodeSizes:
         nodes_by_domain = defaultdict(list)
         for node in self._nodes:
             nodes_by_domain[labels_of(node).get(topology.label)].append(node)
-        requests = _requests(trace, trace.first_pod_J[job_J])
+        requests = largest_requests(trace, job_J)
         size_J = trace.size_J[job_J]
         segment_size_J = np.minimum(size_J, topology.segment_size_for(PODS_MAX))
         segment_count_J = sum(NodeSizes(nodes).fitting_counts(requests) // segment_size_J for nodes in nodes_by_domain.values())
@@ -107,10 +107,15 @@ def _requests(trace: Trace, pod_J: Any) -> dict[str, Any]:
     return trace_amounts(trace, pod_J) | {PODS: np.ones(len(pod_J), np.int64)}
 
 
+def largest_requests(trace: Trace, job_J: Any) -> dict[str, Any]:
+    """Return the requests of the largest Pod of each of some jobs, by resource."""
+    return _requests(trace, trace.first_pod_J[job_J])
+
+
 def oversized_warning(trace: Trace, job_J: Any, job_count: int, sizes: NodeSizes) -> str:
     """Describe the first of the jobs that are too large, and count all of them among ``job_count`` jobs."""
     job = job_J[0]
-    largest = _requests(trace, trace.first_pod_J[job_J[:1]])
+    largest = largest_requests(trace, job_J[:1])
     fits_nowhere = not sizes.fitting_counts(largest)[0]
     requests = ", ".join(_format_request(name, int(each[0])) for name, each in largest.items() if name != PODS and each[0])
     gang_prefix = "a gang of " if trace.gang_J[job] else ""

@@ -28,6 +28,7 @@ from kubesim.results.pod_columns import PodColumns, from_attempts, from_records,
 from kubesim.results.results import Results
 from kubesim.results.table import Table
 from kubesim.results.unplayed import unplayed_warnings
+from kubesim.types import Object
 from kubesim.workload.traces.trace import Trace
 
 if TYPE_CHECKING:
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
 
 class Scaling(Protocol):
     """The data that a node autoscaler adds to the results. ``autoscaler.history.History`` implements it."""
+
+    launchable: Sequence[Object]
 
     def states_for_billing(self, states: Nodes, origin_ns: int) -> Nodes:
         """Return the nodes with their prices, and with the time from their launch until they registered."""
@@ -61,7 +64,8 @@ def tabulate(
     nodes = recorded if scaling is None else scaling.states_for_billing(recorded, start_ns)
     pods = from_records(recorder.records(), list(nodes), start_ns, replay)
     jobs = None if replay is None else (replay.trace, replay.times)
-    tables = _Tables(lambda: pods, NodeVersions(nodes), now_ns - start_ns, partial(_faults_table, list(faults), start_ns), jobs)
+    versions = NodeVersions(nodes, () if scaling is None else scaling.launchable)
+    tables = _Tables(lambda: pods, versions, now_ns - start_ns, partial(_faults_table, list(faults), start_ns), jobs)
     return with_scaling(tables.results(warnings), scaling)
 
 
@@ -167,9 +171,7 @@ class _Tables:
             )
 
     def _job_warnings(self) -> list[str]:
-        jobs = self._jobs
-        too_large = jobs.oversized_warnings()
-        return [*too_large, *unplayed_warnings(jobs, has_oversized=bool(too_large))]
+        return [*self._jobs.oversized_warnings(), *unplayed_warnings(self._jobs)]
 
     @cached_property
     def _history(self) -> NodeHistory:

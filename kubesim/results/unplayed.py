@@ -22,12 +22,12 @@ MEASURES = {"core_hours": "core-hours", "gpu_hours": "GPU-hours"}  # by the fiel
 LOSSES = {"TimedOut": "jobs that their time limit cut short", "Rejected": "jobs that were rejected", "Pending": "jobs that never started"}
 
 
-def unplayed_warnings(jobs: Jobs, has_oversized: bool) -> Iterator[str]:
-    """Yield the warnings. ``has_oversized`` says that some jobs can never start, so that waiting longer would not have helped."""
+def unplayed_warnings(jobs: Jobs) -> Iterator[str]:
+    """Yield the warnings. Jobs that never started count only if some are hopeless, so that waiting longer would not have helped."""
     counts = jobs.state_counts()
     if 2 * counts.get("TimedOut", 0) > jobs.count - counts.get("Pending", 0):
         yield from _assumed_limit_warnings(jobs)
-    states = [state for state in LOSSES if counts.get(state) and (state != "Pending" or has_oversized)]
+    states = [state for state in LOSSES if (len(jobs.hopeless) if state == "Pending" else counts.get(state))]
     skipped = [each for each in jobs.trace.nominal.left_out if each.reason not in CHOSEN_REASONS and (each.core_hours or each.gpu_hours)]
     if states or skipped:
         yield from _small_share_warnings(jobs, skipped, [_undone(jobs, state) for state in states])
@@ -49,7 +49,11 @@ def _undone(jobs: Jobs, state: str) -> WorkTotals:
     table = jobs.table()
     millicores_J, gpu_milli_J, duration_ns_J = (each[: jobs.count] for each in jobs.trace.nominal.work())
     left_ns_J = np.minimum(table.array("left_pod_seconds") / table.array("pods") * 1e9, duration_ns_J)
-    return Work(millicores_J, gpu_milli_J, left_ns_J).totals(LOSSES[state], table.coded("state").where(state.__eq__))
+    is_counted_J = table.coded("state").where(state.__eq__).copy()
+    if state == "Pending":
+        is_counted_J[jobs.hopeless] = True  # also those that were cancelled meanwhile
+        left_ns_J[jobs.hopeless] = duration_ns_J[jobs.hopeless]
+    return Work(millicores_J, gpu_milli_J, left_ns_J).totals(LOSSES[state], is_counted_J)
 
 
 def _small_share_warnings(jobs: Jobs, skipped: list[WorkTotals], undone: list[WorkTotals]) -> Iterator[str]:

@@ -250,3 +250,29 @@ def test_submit_warns_of_a_unix_time_as_a_trace_does():
         (expected,) = kubesim.replay(jobs, POOL).warnings
     assert run.results().warnings == [f"<submitted>:2: {expected.partition(': ')[2]}"]
     assert run.trace.cancel_after_ns_J.tolist() == [60e9, -1, -1, -1]
+
+
+@pytest.mark.filterwarnings("ignore::kubesim.InputWarning")
+@pytest.mark.parametrize("queue", ["kubernetes", "fifo"])
+@pytest.mark.parametrize("columns", [{"cpu": 16}, {"node_selector": "disk=sdd"}, {"instances": 2, "gang": True}])
+def test_cancelling_does_not_hide_that_a_job_can_never_run(queue, columns):
+    jobs = [job(0, 6000, **columns), job(1, 6000, **columns), job(2, 60)]
+    patient = kubesim.replay(jobs, POOL, queue=queue).warnings
+    for count in (1, 2):
+        impatient = [each | {"cancel_after": 600} for each in jobs[:count]] + jobs[count:]
+        assert kubesim.replay(impatient, POOL, queue=queue).warnings == patient
+    assert "(2 of 3 jobs)" in patient[0]
+    assert "was replayed" in patient[1]
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::kubesim.InputWarning")
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+@pytest.mark.parametrize(("cpu", "is_hopeless"), [(16, False), (64, True)])
+def test_a_job_that_leaves_before_its_node_is_launched_is_not_too_large(mode, cpu, is_hopeless):
+    sizes = {"small": (1, 4), "large": (0, 32)}
+    pools = [
+        {"name": name, "price": 1, "count": count, "allocatable": {"cpu": size, "memory": "8Gi"}} for name, (count, size) in sizes.items()
+    ]
+    results = kubesim.replay([job(0, 60, cpu, cancel_after=1), job(0, 2, 1)], pools=pools, autoscaler="cluster-autoscaler", mode=mode)
+    assert any("too large" in warning for warning in results.warnings) == is_hopeless
