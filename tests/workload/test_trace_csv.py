@@ -82,3 +82,22 @@ def test_a_row_of_nodes_with_a_count_and_a_price(save):
     nodes = read_node_csv(save("Name;Count;CPU;Memory;Price\nbig;2;16;64 GiB;0,75 €\n"))
     assert [node["metadata"]["name"] for node in nodes] == ["big-1", "big-2"]
     assert (nodes[1]["status"]["allocatable"]["memory"], *nodes[1]["metadata"]["annotations"].values()) == ("64Gi", "0.75")
+
+
+@pytest.mark.parametrize("header", ["name", "host", "hostname", "HOSTNAMES", "NODELIST"])
+def test_a_host_that_is_listed_for_each_partition_is_refused(tmp_path, header):
+    path = tmp_path / "nodes.csv"
+    path.write_text(f"{header},CPUS,memory_mib\nc01,16,64000\nc02,32,64000\n")
+    assert [node["metadata"]["name"] for node in read_node_csv(path, print)] == ["c01", "c02"]
+    path.write_text(f"{path.read_text()}c01,16,64000\n")
+    with pytest.raises(ValueError, match=r"nodes.csv:4: .*'c01'.*nodes.csv:2; a node needs one row, also if it is in several partitions$"):
+        read_node_csv(path, print)
+
+
+def test_a_range_of_hosts_is_not_one_node(tmp_path):
+    path = tmp_path / "nodes.csv"
+    path.write_text("NODELIST,CPUS,memory_mib\nc[01-16],16,64000\n")
+    with pytest.raises(ValueError, match="expected one host in each row"):
+        read_node_csv(path, print)
+    path.write_text("NODELIST,count,CPUS,memory_mib\nc[01-16],16,16,64000\n")
+    assert len(read_node_csv(path, print)) == 16

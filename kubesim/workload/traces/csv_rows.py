@@ -83,11 +83,12 @@ class Row:
     headers: Mapping[str, tuple[str, str]]  # field -> (the header as written, its unit)
     decimal_mark: str  # "" when the file does not show which it uses
     point_may_group: bool  # whether "." may be a thousands separator, as in files that are separated by semicolons
+    can_map: bool = True  # whether the option --column applies to the table
 
     def error(self, field: str, expected: str, advice: Advice = Advice()) -> TableError:  # noqa: B008
         """Return the error for a bad cell."""
         header, _ = self.headers.get(field, (field, ""))
-        if field in OPTIONAL_FIELDS:
+        if field in OPTIONAL_FIELDS and self.can_map:
             advice = Advice("a trace can do without this column (columns= in Python)", [f"--column {shlex.quote('ignore=' + header)}"])
         return TableError(self.location, header, f"{self.cells.get(field, '')!r:.80}; expected {expected}", advice)
 

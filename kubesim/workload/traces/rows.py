@@ -8,6 +8,8 @@ accepted headers, including those of Alibaba's openb trace. A *fallback* header 
 import itertools
 from collections.abc import Iterator
 
+import numpy as np
+
 from kubesim.api.gpus import GPU, MODEL_LABEL, WHOLE
 from kubesim.api.meta import labels_of, with_metadata
 from kubesim.api.segments import SEGMENT_LABEL, WHOLE_JOB
@@ -15,6 +17,7 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION
 from kubesim.workload.nodes import NODES_MAX, from_count, node_factory
 from kubesim.workload.traces import cells
+from kubesim.workload.traces.csv_rows import Advice
 from kubesim.workload.traces.tables import Column, Frame, Layout, Row, headers_for, ignored_headers, values
 from kubesim.workload.traces.trace import Template
 
@@ -99,7 +102,7 @@ NODE_COLUMNS = {
 }
 NODE_FALLBACKS = {
     **_COMMON_FALLBACKS,
-    **headers_for("name", "node_name"),
+    **headers_for("name", "node_name", "host", "hostname", "hostnames", "nodehost", "nodelist"),
     **headers_for("taints", "taints", "taint", "node_taints"),
 }
 # A table of nodes requires cpu and memory. The user cannot map its headers to fields (``can_map``).
@@ -167,6 +170,10 @@ def _node_names(frame: Frame, counts: list[int]) -> list[str]:
     """Return the name of each row. One that has none is called node-N: by its number, or by the next that no other node has."""
     if "name" not in frame:
         return [f"node-{number}" for number in range(1, len(frame) + 1)]
+    header, _ = frame.headers["name"]
+    if header.lower() == "nodelist" and "count" not in frame:  # ``sinfo`` folds equal hosts into one row, such as c[01-16]
+        is_one_host = np.array(["[" not in text and "," not in text for text in frame.cells["name"].texts()], bool)
+        frame.require("name", is_one_host, "one host in each row, as `sinfo --Node` prints them")
     unnamed = "\0"
     names = values.names(frame, "name", default=unnamed)
     taken = set(names)
@@ -187,7 +194,7 @@ def nodes_from_frame(frame: Frame) -> list[Object]:
     counts = values.integers(frame, "count", 0, NODES_MAX, default=1).tolist()
     rack_sizes = values.integers(frame, "rack_size", 0, NODES_MAX).tolist()
     names = _node_names(frame, counts)
-    frame.rows_by_name(names)  # raises the error for a repeated name
+    frame.rows_by_name(names, Advice("a node needs one row, also if it is in several partitions"))  # raises the error for a repeated name
     # Rows that differ only in name and count share one Node template.
     template_fields = [field for field in frame.cells if field not in ("name", "count", "rack_size")]
     template_indexes, templates = frame.distinct(template_fields, _node_template)

@@ -68,6 +68,7 @@ class Frame:
     is_piece: bool = False  # whether the table has other rows too
     rows_before: int = 0  # in the earlier pieces
     is_from_program: bool = False  # as for ``Grid``: a guess about spreadsheets then only warns
+    can_map: bool = True  # as for ``Layout``
 
     def __len__(self) -> int:
         return len(self.lines)
@@ -93,7 +94,7 @@ class Frame:
         """Return the row with this index. If ``texts`` is given, it replaces the row's cells."""
         texts = {field: cells[row] for field, cells in self.cells.items()} if texts is None else texts
         cells = {field: text for field, text in texts.items() if text.lower() not in EMPTY}
-        return Row(self.location(row), cells, self.headers, self.decimal_mark, self.point_may_group)
+        return Row(self.location(row), cells, self.headers, self.decimal_mark, self.point_may_group, self.can_map)
 
     def require(self, field: str, is_valid: Any, expected: str, advice: Advice = Advice()) -> None:  # noqa: B008
         """Raise ValueError for the first row at which the array ``is_valid`` is false. The message names ``field`` and ``expected``."""
@@ -107,12 +108,12 @@ class Frame:
                 is_valid = [not _BAD_BYTE.search(text) for text in cells.texts()]
                 self.require(field, np.array(is_valid), "valid UTF-8, so save the file as that")
 
-    def rows_by_name(self, names: Sequence[T]) -> dict[T, int]:
+    def rows_by_name(self, names: Sequence[T], advice: Advice = Advice()) -> dict[T, int]:  # noqa: B008
         """Return the row of each name. Raises ValueError for a repeated one."""
         rows: dict[T, int] = {}
         for row, name in enumerate(names):
             if rows.setdefault(name, row) != row:
-                raise self.row(row).error("name", f"a name that differs from the one at {self.location(rows[name])}")
+                raise self.row(row).error("name", f"a name that differs from the one at {self.location(rows[name])}", advice)
         return rows
 
     def require_all_rows(self, reason: str) -> None:

@@ -78,6 +78,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
         warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(positions)}")
 
     frame = _frame_of(grid, found, has_fixed_units=not layout.is_any_table)
+    frame.can_map = layout.can_map
     used = {field: column for field, column in found.items() if field not in mapping.constants}
     if layout.is_any_table:
         doubts.check_units(frame, with_start_and_end(used, unknown), warn, where)
