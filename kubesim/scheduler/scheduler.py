@@ -254,7 +254,7 @@ class Scheduler(SchedulingLoop):
             self._add_bound_member(engine.memo.info(pod))
         if len(engine.nominator):
             engine.nominator.remove(uid)
-        if self._clock.is_read:
+        if self._may_have_retries:
             self.retries.cancel(uid)
         self.bindings.drop(uid)  # unreserve the Pod if its binding cycle here is still waiting
         if len(self.queue):

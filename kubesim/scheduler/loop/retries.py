@@ -3,11 +3,15 @@
 A request belongs to the Pods during whose attempt it was made. Its timer keeps the simulation from being idle, until it fires or all of
 those Pods are bound or deleted.
 
-A plugin may also read the clock and reject a Pod without a request, which *defers* that Pod. The queue's periodic flush retries it, but
-no run waits for that. A replay has to, so it sets ``on_deferral``, and the Pod gets a timer that outlasts the next flush.
+A rejection without a request *defers* a Pod if the plugin has read the clock, or if the Pod had a node already: a retry may draw another
+node, or find the plugin in another state. The queue's periodic flush retries such a Pod, but no run waits for that. A replay has to, so it
+sets ``on_deferral``, and the Pod gets a timer that outlasts the next flush.
+
+A plugin may also hold a Pod in Permit or PreBind. A run waits for that timeout, but not for ever, since the Pod may then be held again.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 
 from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.waiting import GATED, QueuedPod
@@ -15,6 +19,10 @@ from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from kubesim.scheduler.state import PodInfo
+
+HOLDS_AWAITED = 3  # how many timeouts of one Pod a cluster waits for. Each takes up to 15 minutes, and convergence gets an hour
+# Given a Pod, the plugin's name, and whether that plugin holds Pods regardless of the time: whether to wait for the Pod's retry.
+OnDeferral = Callable[[PodInfo, str, bool], bool]
 
 
 class RetryTimers:
@@ -71,23 +79,30 @@ class PodRetries:
         self._batches = batches
         self.timers = RetryTimers(kernel, self._retry)
         self.deferrals = RetryTimers(kernel, self._retry)
-        self.on_deferral: Callable[[PodInfo, str], bool] | None = None  # given the plugin's name, whether to wait for the Pod's retry
+        self.on_deferral: OnDeferral | None = None
+        self._holding_plugins: set[str] = set()  # the users' plugins that have held a Pod
+        self._hold_counts: Counter[str] = Counter()  # by uid
 
     def cancel(self, uid: str) -> None:
         """Drop the timers of a Pod that is bound or deleted."""
         self.timers.cancel(uid)
         self.deferrals.cancel(uid)
+        self._hold_counts.pop(uid, None)
 
     def cancel_all(self) -> None:
         """Drop all timers."""
         self.timers.cancel_all()
         self.deferrals.cancel_all()
 
-    def after_attempt(self, pods: Sequence[QueuedPod], rejected_by: Sequence[str]) -> None:
-        """Handle the request that was made while the plugins decided about some Pods. ``rejected_by`` is empty if these have passed."""
+    def after_attempt(self, pods: Sequence[QueuedPod], rejected_by: Sequence[str], had_node: bool = False) -> None:
+        """Handle the request that was made while the plugins decided about some Pods.
+
+        ``rejected_by`` is empty if these have passed. ``had_node`` says that the rejection came after a node was chosen.
+        """
         due_ns = self._clock.take_request()
         if self.on_deferral is not None:
-            self._renew_deferrals(pods, rejected_by if due_ns is None else (), self.on_deferral)
+            is_deferred = due_ns is None and (had_node or self._clock.is_read)
+            self._renew_deferrals(pods, rejected_by if is_deferred else ())
         if due_ns is None or self._batches.is_stopped or not self._may_time_help(pods[0].info, rejected_by):
             return
         # A Pod cannot be retried before its present cycle has ended.
@@ -96,15 +111,26 @@ class PodRetries:
             if queued.info.uid in self._queue.pods:
                 self.timers.add(queued.info.uid, due_ns)
 
-    def _renew_deferrals(self, pods: Sequence[QueuedPod], rejected_by: Sequence[str], should_wait: Callable[[PodInfo, str], bool]) -> None:
+    def awaits_hold(self, pod: PodInfo, plugin: str) -> bool:
+        """Count that a user's plugin begins to hold a Pod, and return whether the run is to wait for the timeout."""
+        self._holding_plugins.add(plugin)
+        if self.on_deferral is not None:
+            return self._should_wait(pod, plugin)
+        self._hold_counts[pod.uid] += 1
+        return self._hold_counts[pod.uid] <= HOLDS_AWAITED
+
+    def _should_wait(self, pod: PodInfo, plugin: str) -> bool:
+        is_timeless_hold = plugin in self._holding_plugins and not self._clock.is_read
+        return self.on_deferral is not None and self.on_deferral(pod, plugin, is_timeless_hold)
+
+    def _renew_deferrals(self, pods: Sequence[QueuedPod], rejected_by: Collection[str]) -> None:
         config = self._engine.config
-        plugins = self._engine.frameworks[pods[0].info.facts.scheduler_name].user_code.plugins
-        name = next((plugin.name for plugin in plugins if plugin.name in rejected_by), "")
+        name = self._engine.frameworks[pods[0].info.facts.scheduler_name].user_code.first_of(rejected_by)
         # The flush comes first and renews this timer. So it fires only for a gated Pod, which the flush leaves alone.
         due_ns = self._kernel.now_ns + config.cycle_ns + config.unschedulable_max_ns + config.unschedulable_flush_ns + config.backoff_max_ns
         for queued in pods:
             self.deferrals.cancel(queued.info.uid)
-            if name and queued.info.uid in self._queue.pods and should_wait(queued.info, name):
+            if name and queued.info.uid in self._queue.pods and self._should_wait(queued.info, name):
                 self.deferrals.add(queued.info.uid, due_ns)
 
     def _may_time_help(self, pod: PodInfo, rejected_by: Sequence[str]) -> bool:

@@ -430,11 +430,15 @@ class Framework:
 
 
 def _chain_pre_binds(work: list[tuple[str, Steps]]) -> Generator[Any, Any, tuple[str, Rejection] | None]:
-    """Chain the steps of several plugins, stopping at the first rejection."""
+    """Chain the steps of several plugins, each with the name of its plugin. Stop at the first rejection."""
     for name, steps in work:
-        rejection = yield from steps
-        if rejection is not None:
-            return name, rejection
+        result = None
+        try:
+            while True:
+                result = yield name, steps.send(result)
+        except StopIteration as end:
+            if end.value is not None:
+                return name, end.value
     return None
 
 

@@ -5,7 +5,7 @@ extender's or the option ``score``. Any other must be a pure function, since its
 has no Unreserve.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
@@ -89,6 +89,10 @@ class UserCode:
     def has_stateful_scores(self) -> bool:
         """Whether any score is stateful."""
         return self._has_other_scores or any(map(is_score_stateful, self._scores))
+
+    def first_of(self, names: Collection[str]) -> str:
+        """Return the first of some plugins' names that is a user's, or "" if none is."""
+        return next((plugin.name for plugin in self.plugins if plugin.name in names), "")
 
     def note_refusal(self, plugin: Plugin) -> None:
         """Note that a plugin's Reserve has refused a node."""

@@ -26,7 +26,7 @@ from kubesim._core.replay.feed import SETBACKS_MAX, JobFeed
 from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import with_metadata
 from kubesim.errors import CodedText, warn_caller
-from kubesim.kernel.time import DAY
+from kubesim.kernel.time import DAY, HOUR
 from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.scheduler import PodInfo, Routes, SchedulingEngine
@@ -46,7 +46,8 @@ if TYPE_CHECKING:
     from kubesim.faults.injector import Injector
 
 TIMEOUT_NS = 10 * SPAN_NS_MAX  # 100 years: ten times the longest span of a trace
-DEFERRAL_DAYS_MAX = 8  # how long an otherwise idle run retries a Pod that a plugin rejects by the clock; a weekly window fits in
+DEFERRAL_DAYS_MAX = 8  # how long an otherwise idle run retries a Pod that a plugin has deferred; a weekly window fits in
+HOLD_HOURS_MAX = 1  # the same for a Pod that a plugin holds until a timeout, after which it may be tried again within seconds
 FUTILE_FAILURES_MAX = 1000  # a run stops after this many node failures in a row during which no job could end
 
 
@@ -83,7 +84,7 @@ class Player(JobFeed):
     has_time_limit = False  # whether the caller has set the length of the run
     on_forbidden_fit: Callable[[int], object] | None = None  # tells a batch queue that the scheduler has found room for a forbidden unit
     queue_interval_ns = 0  # a batch queue starts jobs only at multiples of this time, unless it is 0
-    _endless_deferral: tuple[int, str] | None = None  # the job whose retries the run has stopped waiting for, and the plugin
+    _endless_deferral: tuple[int, str] | None = None  # the job whose retries the run has stopped waiting for, and why
     _futile_count = 0  # the failures in a row during which no job ran that could end
     _has_endless_errors = False  # whether the run has stopped because the scheduler only repeated its errors
 
@@ -256,13 +257,15 @@ class Player(JobFeed):
         if self.engine.profile_set.user_parts.plugins:
             self.scheduler.retries.on_deferral = self._on_deferral
 
-    def _on_deferral(self, info: PodInfo, plugin: str) -> bool:
-        """Return whether the run is to go on until the next retry of a Pod that a plugin has rejected by the clock."""
-        if self.has_time_limit or self.progress.ending_count or self._unchanged_ns < DEFERRAL_DAYS_MAX * DAY:
+    def _on_deferral(self, info: PodInfo, plugin: str, is_held: bool) -> bool:
+        """Return whether the run is to go on until the next retry of a Pod that a plugin has deferred, or holds until a timeout."""
+        limit_ns = HOLD_HOURS_MAX * HOUR if is_held else DEFERRAL_DAYS_MAX * DAY
+        if self.has_time_limit or self.progress.ending_count or self._unchanged_ns < limit_ns:
             return True
         self.has_idle_rounds = True
         if self._endless_deferral is None and (pod := self.pod_of(info)) is not None:
-            self._endless_deferral = (self.trace.job_P.item(pod), plugin)
+            what = f"held it for {format_count(HOLD_HOURS_MAX, 'hour')}" if is_held else f"rejected it for {DEFERRAL_DAYS_MAX} days"
+            self._endless_deferral = (self.trace.job_P.item(pod), f"the plugin {plugin} has {what}")
         return False
 
     def _on_endless_errors(self) -> None:
@@ -356,8 +359,8 @@ class Player(JobFeed):
             failures = f"{FUTILE_FAILURES_MAX:,} failures during which no job with an end ran"
             yield CodedText("futile-failures", f"the run stopped after {failures}; {unfinished} had not ended")
         if self._endless_deferral is not None:
-            job, plugin = self._endless_deferral
-            yield self.warning_of([job], f"did not start: the plugin {plugin} has rejected it for {DEFERRAL_DAYS_MAX} days; {advice}")
+            job, cause = self._endless_deferral
+            yield self.warning_of([job], f"did not start: {cause}; {advice}")
         if self.speeds is not None and (idle := self.speeds.jobs_at_rest()):
             yield self.warning_of(idle, "did not end, because its speed stayed at 0")
         if self.faults is not None and (stranded := self._jobs_without_power()):

@@ -27,7 +27,7 @@ class PluginTrials(SchedulerTrials):
         self._needs_sample = False  # whether the plugins have held a unit back since the last sample
         self._inputs: object = None  # the time and the sample for which the possible rows are cached
         self._sample_count = 0
-        self.deferred: set[int] = set()  # the units whose last trial has found no node, with plugins that read the clock
+        self._deferred: set[int] = set()  # the units whose last trial has found no node, with plugins that read the clock
         player.on_bind.append(self._on_bind)
         player.on_job_end.append(self._on_job_end)
         self._clock = self._engine._kubesim_clock
@@ -71,12 +71,16 @@ class PluginTrials(SchedulerTrials):
         result = trial(unit, *arguments)
         self._needs_sample |= result is not True
         if self._clock.is_read:
-            self.deferred.discard(unit)
+            self._deferred.discard(unit)
             if not np.any(result):
-                self.deferred.add(unit)
+                self._deferred.add(unit)
         if (due_ns := self._clock.take_request()) is not None:
             self._retries.add(unit, due_ns)
         return result
+
+    def is_deferred(self, unit: int) -> bool:
+        """Return whether a retry may start a blocked unit without any event: at a later time, or on a node that Reserve accepts."""
+        return unit in self._deferred or any(framework.user_code.has_refused for framework in self._engine.frameworks.values())
 
     def will_wake_for(self, unit: int, is_submitted: bool) -> bool:
         """Return whether a blocked unit waits for a retry or a sample, after which the queue decides again."""
