@@ -14,6 +14,7 @@ its first apply.
 Upstream: apimachinery/pkg/util/managedfields/internal and apiserver/pkg/endpoints/handlers/{create,update,patch}.go.
 """
 
+import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -32,6 +33,7 @@ from kubesim.api.go.equality import unchanged_from
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.meta import without_keys
 from kubesim.api.patch.restoring import restore_message
+from kubesim.api.secret_values import REDACTED, is_secret
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.admission.node_restriction import PREFIX as NODE_USER_PREFIX
 from kubesim.apiserver.registry import Resource
@@ -388,7 +390,8 @@ def _metadata_of(config: Object) -> Object:
 
 
 def _typed_patch_error(config: Object, error: typed.Invalid) -> ApiError:
-    return ApiError(500, "", f"failed to create typed patch object ({_object_text(config)}): {error}")
+    why = re.sub(r", got .*", f", got {REDACTED}", str(error)) if is_secret(config) else error
+    return ApiError(500, "", f"failed to create typed patch object ({_object_text(config)}): {why}")
 
 
 def _object_text(config: Object) -> str:

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from kubesim.api.secret_values import redacted
 from kubesim.apiserver.managed_fields import LAST_APPLIED
 from kubesim.types import Object
 
@@ -15,6 +16,8 @@ STATUS_LISTS = ("conditions", "containerStatuses", "initContainerStatuses")
 def changes(old: Object, new: Object) -> str:
     """Describe up to ``CHANGES_MAX`` changes of metadata, spec and status, separated by commas."""
     descriptions: list[str] = []
+    old = redacted(old)
+    new = redacted(new)
     for part in ("metadata", "spec", "status"):
         _diff("" if part == "status" else part, old.get(part) or {}, new.get(part) or {}, descriptions)
     if len(descriptions) > CHANGES_MAX:

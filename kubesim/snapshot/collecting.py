@@ -17,6 +17,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.meta import key_of, with_annotations, with_metadata, without_field
 from kubesim.api.plain import Interner
 from kubesim.api.release import NEWEST
+from kubesim.api.secret_values import REDACTED, is_secret
 from kubesim.api.views import view_of
 from kubesim.apiserver.managed_fields import LAST_APPLIED
 from kubesim.snapshot.conforming import Conformer
@@ -108,6 +109,8 @@ class Collector:
             if version == kind.api_version:
                 # Prefer the schema check's report of a wrong type, which names the field.
                 problem = next((each for each in schema.check(obj, kind.schema) if each.kind == "type"), error)
+                if isinstance(problem, schema.Problem) and is_secret(obj):
+                    problem = problem._replace(value=REDACTED)
                 raise SnapshotError(f"{source}: {kind.kind} {key_of(obj)}: {str(problem) or 'a list holds null'}") from None
             self._skipped.add(f"{kind.kind} ({version})")
 

@@ -227,7 +227,8 @@ def _structure_problems(item: Item) -> list[Problem]:
     """Check that the value is a mapping with apiVersion, kind and name, and report what is missing."""
     value: Any = item.object
     if not isinstance(value, dict):
-        return [item.problem("", f"the value is {shown(value)}; expected a mapping with apiVersion, kind and metadata")]
+        what = "a string" if isinstance(value, str) else shown(value)  # it may be a file of passwords, such as .env
+        return [item.problem("", f"the value is {what}; expected a mapping with apiVersion, kind and metadata")]
     if "api_version" in value and "apiVersion" not in value:
         return [item.problem("api_version", "the keys are in snake_case; pass the client's model itself instead of its to_dict()")]
     problems = []

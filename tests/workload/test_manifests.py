@@ -21,7 +21,7 @@ def test_lists_are_unrolled_and_typed() -> None:
 BAD = [
     ("", "<text>: holds no objects; expected at least one Kubernetes object"),
     ("---\n# nothing\n---\n", "<text>: holds no objects; expected at least one Kubernetes object"),
-    ("hello", '<text>: document 1, line 1: the value is "hello"; expected a mapping with apiVersion, kind and metadata'),
+    ("hello", "<text>: document 1, line 1: the value is a string; expected a mapping with apiVersion, kind and metadata"),
     ("kind: Pod\nmetadata: {name: a}\n", '<text>: document 1 (Pod "a"), line 1: apiVersion: missing; expected a string such as "apps/v1"'),
     ("apiVersion: v1\nkind: 3\n", '<text>: document 1, line 2: kind: 3; expected a string such as "Deployment"'),
     ("apiVersion: v1\nkind: Pod\n", "<text>: document 1, line 1: metadata: missing; expected a mapping with a name"),

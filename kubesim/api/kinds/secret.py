@@ -23,6 +23,7 @@ from kubesim.api.kinds.parts.metadata import (
     metadata_update_errors,
 )
 from kubesim.api.meta import without_keys
+from kubesim.api.secret_values import REDACTED
 from kubesim.types import Object
 
 SIZE_MAX = 1024 * 1024
@@ -73,12 +74,12 @@ def _docker_config_errors(data: Object, key: str) -> list[FieldError]:
     try:
         value = json_text.loads(base64.b64decode(data[key] or ""))
     except json_text.JsonError as error:
-        return [field.invalid(f"data[{key}]", "<secret contents redacted>", str(error))]
+        return [field.invalid(f"data[{key}]", REDACTED, str(error))]
     if value is None or isinstance(value, dict):
         return []
     json_type = field.json_kind(value)
     detail = f"json: cannot unmarshal {json_type} into Go value of type map[string]interface {{}}"
-    return [field.invalid(f"data[{key}]", "<secret contents redacted>", detail)]
+    return [field.invalid(f"data[{key}]", REDACTED, detail)]
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:

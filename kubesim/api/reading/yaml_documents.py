@@ -71,7 +71,7 @@ def _resolve_tagged(text: str, tag: str) -> Any:
         return text
     value = _resolve(text)
     if type(value) not in _TYPES_BY_TAG[name]:
-        raise ValueError(f"{text!r} does not have the type of its tag {name!r}")
+        raise ValueError(f"the value does not have the type of its tag {name!r}")
     return value
 
 
@@ -210,7 +210,8 @@ class _Builder:
     def _alias(self, event: Any, depth: int) -> Any:
         name = event.anchor
         if name not in self._anchors:
-            self._fail(event, f"undefined alias *{name}", f"yaml: unknown anchor '{name}' referenced")
+            # The message has no name, which may be a password that begins with an asterisk.
+            self._fail(event, "undefined alias; put a string that begins with * in quotes", f"yaml: unknown anchor '{name}' referenced")
         if self._anchors[name] is _UNFINISHED:
             self._fail(event, f"the anchor &{name} contains itself", f"yaml: anchor '{name}' value contains itself")
         return self._expand(self._anchors[name], event, depth)

@@ -26,6 +26,7 @@ from kubesim.api.patch import apply_json_patch, apply_merge_patch, apply_strateg
 from kubesim.api.patch.go_text import go_text
 from kubesim.api.patch.restoring import restore_message
 from kubesim.api.schema import Field
+from kubesim.api.secret_values import REDACTED
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.decoding import IGNORE, STRICT, WARN, strict_error_message
 from kubesim.apiserver.pipeline import Pipeline, Strategy
@@ -165,7 +166,13 @@ def apply_patch(request: Request, obj: Object, schema_name: str) -> Object:
     if patch_type == "merge":
         return apply_merge_patch(obj, request.obj)
     if patch_type == "strategic":
-        return apply_strategic_patch(obj, request.obj, schema_name)
+        try:
+            return apply_strategic_patch(obj, request.obj, schema_name)
+        except ApiError as error:
+            why, quotes_map, _ = error.message.partition(" in map: ")
+            if quotes_map and request.resource == "secrets":
+                raise ApiError(error.code, error.reason, f"{why}{quotes_map}{REDACTED}") from None
+            raise
     raise ApiError(415, "UnsupportedMediaType", "415: Unsupported Media Type")
 
 
@@ -191,6 +198,8 @@ def _report_strict_errors(resource: Resource, request: Request, old: Object, unk
 
 def _invalid_patch(resource: Resource, request: Request, old: Object, why: str) -> ApiError:
     """The 422 for an invalid result. As upstream, it shows the patched object, or the patch itself for a strategic merge."""
+    if resource.name == "secrets":
+        return invalid(kind="", name="", errors=[field.invalid("patch", REDACTED, why)])
     if request.options.get("patchType") == "strategic":
         return invalid(kind="", name="", errors=[field.invalid("patch", go_text(request.obj), why)])
     return invalid(kind="", name="", errors=[field.invalid("patch", patched_text(resource, request, old), why)])

@@ -7,6 +7,7 @@ from posixpath import commonprefix
 from typing import Any, NamedTuple, Self
 
 from kubesim.api import meta
+from kubesim.api.secret_values import has_values, redacted
 from kubesim.types import Object
 
 Values = tuple[Any, ...]  # none for an absent field; several for a list of plain values, or for several objects of one name
@@ -75,9 +76,10 @@ class Difference(NamedTuple):
         return self._replace(expected=self.found, found=self.expected, fields=fields)
 
     def printed(self) -> "PrintedDifference":
-        """Return the difference as a report has it."""
-        fields: list[Any] = [(path, _printed(expected), _printed(found)) for path, expected, found in self.fields]
-        return PrintedDifference(self.name, self.expected, self.found, fields)
+        """Return the difference as a report has it, without the values of a Secret."""
+        changes = list(map(_without_values, self.fields)) if self.kind == "Secret" else self.fields
+        fields: list[Any] = [(path, _printed(expected), _printed(found)) for path, expected, found in changes]
+        return PrintedDifference(self.name, list(map(redacted, self.expected)), list(map(redacted, self.found)), fields)
 
     def one_line(self) -> str:
         """Return its text on a single line."""
@@ -132,6 +134,18 @@ def beyond(differences: Sequence[Difference], others: Sequence[Difference]) -> l
 def _places(differences: Sequence[Difference]) -> set[tuple[str, str]]:
     """Return the name of the object and the path of each field that differs."""
     return {(each.name, path) for each in differences for path in each.paths}
+
+
+def _without_values(change: FieldChange) -> FieldChange:
+    """Return the change of a Secret's field with placeholders for its values. An empty one tells nothing, and stays."""
+
+    def hidden(values: Values, text: str) -> Values:
+        return tuple(Placeholder(text) if each and isinstance(each, str) else each for each in values)
+
+    path, expected, found = change
+    if not has_values(path):
+        return change
+    return FieldChange(path, hidden(expected, "<a secret value>"), hidden(found, "<another value>" if expected else "<a secret value>"))
 
 
 def _printed(values: Values) -> str | None:

@@ -1,0 +1,32 @@
+"""Keep the values of Secrets out of messages and reports, which end up in the logs of CI. Their keys and metadata may be shown."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from kubesim.types import Object
+
+REDACTED = "<secret contents redacted>"  # as kube-apiserver's validation has it
+# kubectl and kopf keep a copy of the whole object in an annotation.
+_COPY_ANNOTATION = re.compile(r"last-(applied|handled)-configuration")
+
+
+def is_secret(obj: Mapping[str, Any]) -> bool:
+    """Whether an object is a Secret."""
+    return obj.get("kind") == "Secret"
+
+
+def has_values(path: str) -> bool:
+    """Whether the field of a Secret at a path such as ``data.password`` may have its values. So may any unknown field."""
+    return not path.startswith(("apiVersion", "kind", "metadata", "type", "immutable")) or bool(_COPY_ANNOTATION.search(path))
+
+
+def redacted(obj: Object) -> Object:
+    """Return a Secret with ``REDACTED`` for its values, and any other object as it is."""
+    if not is_secret(obj):
+        return obj
+    result = obj | {field: dict.fromkeys(obj[field], REDACTED) for field in ("data", "stringData") if obj.get(field)}
+    if annotations := obj["metadata"].get("annotations"):
+        copies = dict.fromkeys(filter(_COPY_ANNOTATION.search, annotations), REDACTED)
+        result["metadata"] = obj["metadata"] | {"annotations": annotations | copies}
+    return result
