@@ -11,7 +11,6 @@ import signal
 import sys
 import threading
 import time
-import traceback
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -251,6 +250,8 @@ def _pickle_result(result: object) -> bytes:
 
 def _pickle_error(error: BaseException) -> bytes:
     """Pickle ``error`` with its traceback as a note. If it does not survive pickling, send a RuntimeError with the traceback."""
+    import traceback
+
     trace = "".join(traceback.format_exception(error))
     try:
         error.add_note(trace)

@@ -4,12 +4,14 @@ A ``Program`` here is a function of the user that runs inside the simulation, su
 a text to the ``error_observers`` of the simulation. The records still reach their usual handlers.
 """
 
-import logging
 from collections.abc import Callable
 from copy import copy
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.hosting.contract import Program
+
+if TYPE_CHECKING:
+    import logging
 
 
 def call_with_errors_reported(program: Program, function: Callable[..., Any], *arguments: object) -> Any:
@@ -19,6 +21,8 @@ def call_with_errors_reported(program: Program, function: Callable[..., Any], *a
     """
     if not program.simulation.error_observers:
         return function(*arguments)
+    import logging
+
     previous_factory = logging.getLogRecordFactory()
     is_running = True
 
@@ -40,8 +44,10 @@ def call_with_errors_reported(program: Program, function: Callable[..., Any], *a
             logging.setLogRecordFactory(previous_factory)
 
 
-def text_of(record: logging.LogRecord) -> str:
+def text_of(record: "logging.LogRecord") -> str:
     """Return the message of a record, with its traceback. Formatting changes a record, so it is done on a copy."""
+    import logging
+
     try:
         return logging.Formatter().format(copy(record))
     except TypeError, ValueError, KeyError:  # arguments that do not fit the message must not fail the program

@@ -4,7 +4,6 @@ import io
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path, PurePath
-from traceback import walk_tb
 
 from kubesim._base import compression
 from kubesim.api.errors import ApiError
@@ -107,6 +106,8 @@ def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
 
 def _guess_malformed_object(error: BaseException) -> str:
     """Guess which object caused an error, from the local variables of the innermost stack frame that has a Kubernetes object."""
+    from traceback import walk_tb
+
     for frame, _ in reversed(list(walk_tb(error.__traceback__))):
         objects = (each for each in frame.f_locals.values() if isinstance(each, dict) and "kind" in each)
         if names := {f"{each['kind']} {key_of(each)}" for each in objects if value_at(each, "metadata.name")}:
