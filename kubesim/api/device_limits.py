@@ -2,15 +2,13 @@
 
 from collections.abc import Callable, Iterator
 
+from kubesim.api.device_claims import SLICES
 from kubesim.types import Object
 
-SLICES, GROUPS = "resourceslices.resource.k8s.io", "podgroups.scheduling.k8s.io"
-RULES = "devicetaintrules.resource.k8s.io"
-NO_EVICTION_WARNING = "a NoExecute taint of a device keeps new claims away, but evicts no Pod"
+GROUPS = "podgroups.scheduling.k8s.io"
 LIST_ATTRIBUTE_TYPES = frozenset(("bools", "ints", "strings", "versions"))
 # warning -> a test of whether it applies to a device of a ResourceSlice
 DEVICE_WARNINGS: dict[str, Callable[[Object], object]] = {
-    NO_EVICTION_WARNING: lambda device: any(taint.get("effect") == "NoExecute" for taint in device.get("taints") or ()),
     "a Pod is bound without waiting for the bindingConditions of its devices": lambda device: device.get("bindingConditions"),
     "nodeAllocatableResourceMappings of devices are not counted against their node": lambda device: device.get(
         "nodeAllocatableResourceMappings"
@@ -27,11 +25,9 @@ GROUP_WARNINGS = {  # by the alpha field of a PodGroup's spec
 
 
 def unsimulated_feature_warnings(resource: str, obj: Object) -> Iterator[str]:
-    """Yield a warning for each feature that a ResourceSlice, DeviceTaintRule or PodGroup uses and that is not simulated."""
+    """Yield a warning for each feature that a ResourceSlice or a PodGroup uses and that is not simulated."""
     spec = obj.get("spec") or {}
-    if resource == RULES and (spec.get("taint") or {}).get("effect") == "NoExecute":
-        yield NO_EVICTION_WARNING
-    elif resource == GROUPS:
+    if resource == GROUPS:
         yield from (text for field, text in GROUP_WARNINGS.items() if spec.get(field))
     elif resource == SLICES:
         yield from (text for text, applies in DEVICE_WARNINGS.items() if any(map(applies, spec.get("devices") or ())))

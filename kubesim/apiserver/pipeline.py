@@ -144,7 +144,7 @@ class Pipeline:
                 review.obj, review.name = strategy.view.project(write.obj), write.name
                 yield from self.dynamic.validate(review)
             if self.has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
-                yield from charge(self.storage, resource, request, write.obj, old)
+                yield from charge(self.storage, self.release, resource, request, write.obj, old)
             stored = yield from (self._replace(write, record) if old else self._insert(write))
             if stored is not None or old:
                 return stored

@@ -8,7 +8,7 @@ refuse what an earlier one has counted; upstream does not undo that charge eithe
 The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
 
 Upstream: plugin/pkg/admission/resourcequota (controller.go: checkQuotas, CheckRequest), pkg/quota/v1/evaluator/core. Not modelled:
-limitedResources; device classes.
+limitedResources.
 """
 
 from collections import Counter
@@ -18,7 +18,10 @@ from functools import partial
 from typing import Any
 
 from kubesim.api import quantity, resources
+from kubesim.api.device_claims import CLAIM_ANNOTATION, CLASS_RESOURCE_PREFIX, CLASSES
 from kubesim.api.errors import ApiError, forbidden
+from kubesim.api.meta import annotations_of, controller_of, name_of, uid_of
+from kubesim.api.release import Release
 from kubesim.api.volume_annotations import BETA_CLASS
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
@@ -138,6 +141,26 @@ def _device_usage(claim: Object) -> Usage:
     return {f"{name}{DEVICES_SUFFIX}": str(count) for name, count in total.items()}
 
 
+def paying_pod_name(claim: Object) -> str:
+    """The name of the Pod for whose extended resources the scheduler made a claim, or "" for any other claim."""
+    owner = controller_of(claim) if annotations_of(claim).get(CLAIM_ANNOTATION) == "true" else None
+    return owner["name"] if owner and owner["kind"] == "Pod" else ""
+
+
+def extended_usage(claim: Object, classes: Iterable[Object], pod: Object | None, now_ns: int) -> Usage:
+    """A claim's usage of the extended resources that its classes serve, less what ``pod``, its ``paying_pod_name``, has been charged."""
+    devices = _device_usage(claim)
+    is_owner = pod is not None and uid_of(pod) == (controller_of(claim) or {}).get("uid")
+    paid = usage_of("pods", pod, now_ns) if pod and is_owner else {}
+    counts: Counter[str] = Counter()
+    for each in classes:
+        if resource := (each.get("spec") or {}).get("extendedResourceName"):
+            for name in (resource, CLASS_RESOURCE_PREFIX + name_of(each)):
+                counts[f"requests.{name}"] += int(devices.get(name_of(each) + DEVICES_SUFFIX, 0))
+    unpaid = {name: count - quantity.value(paid.get(name, "0")) for name, count in counts.items()}
+    return {name: str(count) for name, count in unpaid.items() if count > 0}
+
+
 def covers(quota: Object, resource: str, obj: Object) -> bool:
     """Whether an object matches the scopes of a quota. A quota with scopes covers only Pods or PersistentVolumeClaims."""
     spec = quota["spec"]
@@ -203,18 +226,29 @@ class Charge:
     resource: Resource
     obj: Object
     old: Object | None
+    extended: Usage = field(default_factory=dict)  # of a ResourceClaim: its ``extended_usage``
     charged_keys: set[bytes] = field(default_factory=set)  # the quotas that have it already
     error: ApiError | None = None
 
 
-def charge(storage: Storage, resource: Resource, request: Request, obj: Object, old: Object | None = None) -> Generator[Any, Any]:
+def charge(
+    storage: Storage, release: Release, resource: Resource, request: Request, obj: Object, old: Object | None
+) -> Generator[Any, Any]:
     """Add the usage of ``obj``, minus that of ``old``, to the quotas of its namespace. Raises ApiError 403."""
     page = yield Range(*storage.registry.by_name[RESOURCE].range(request.namespace))
+    if not page.kvs:
+        return
+    write = Charge(resource, obj, old)
+    if resource.name == DEVICE_CLAIMS and release.has("DRAExtendedResource"):
+        classes = yield Range(*storage.registry.by_name[CLASSES].range(""))
+        pod_name = paying_pod_name(obj)
+        pod = (yield ("get", storage.registry.by_name["pods"].key(request.namespace, pod_name))) if pod_name else None
+        write.extended = extended_usage(obj, (each.value for each in classes.kvs), pod and pod.value, storage.kernel.now_ns)
     if request.options.get("dryRun"):
         for record in page.kvs:
-            _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)
-    elif page.kvs:
-        yield ("batch", (RESOURCE, request.namespace), partial(_charge_all, storage, request.namespace), Charge(resource, obj, old))
+            _new_usage(write, record.value, storage.kernel.now_ns)
+    else:
+        yield ("batch", (RESOURCE, request.namespace), partial(_charge_all, storage, request.namespace), write)
 
 
 def _charge_all(storage: Storage, namespace: str, charges: list[Charge]) -> Generator[Any, Any, list[ApiError | bool]]:
@@ -242,7 +276,7 @@ def _add_charge(charge: Charge, quotas: dict[bytes, Object], now_ns: int) -> set
     """Replace the ``quotas`` that a write still has to change, and return their keys. If one refuses, only set ``charge.error``."""
     uncharged_keys = [key for key in quotas if key not in charge.charged_keys]
     try:
-        usages = {key: _new_usage(charge.resource, charge.obj, charge.old, quotas[key], now_ns) for key in uncharged_keys}
+        usages = {key: _new_usage(charge, quotas[key], now_ns) for key in uncharged_keys}
     except ApiError as error:
         charge.error = error.with_traceback(None)
         return set()
@@ -267,8 +301,9 @@ def _usage_delta(resource: Resource, obj: Object, old: Object | None, now_ns: in
     return {key: quantity.subtract(requested.get(key, "0"), before.get(key, "0")) for key in names}
 
 
-def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Object, now_ns: int) -> Usage | None:
+def _new_usage(charge: Charge, quota: Object, now_ns: int) -> Usage | None:
     """The quota's usage after the write; None if it is unaffected. Raises 403 if the quota would be exceeded."""
+    resource, obj, old = charge.resource, charge.obj, charge.old
     name = quota["metadata"]["name"]
     if not covers(quota, resource.name, obj):
         return None
@@ -276,7 +311,8 @@ def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Objec
         old = None  # the object enters the quota's scope, so all of its usage is new
     status_hard = (quota.get("status") or {}).get("hard") or {}  # ``spec.hard`` as far as the quota controller has processed it
     spec_hard = {**(quota["spec"].get("hard") or {})}
-    requested = {key: amount for key, amount in _usage_delta(resource, obj, old, now_ns).items() if key in spec_hard}
+    usage = _usage_delta(resource, obj, old, now_ns) | charge.extended
+    requested = {key: amount for key, amount in usage.items() if key in spec_hard}
     requested = {key: amount for key, amount in requested.items() if quantity.compare(amount, "0") != 0}
     if resource.name == "pods":
         _check_specified(resource, obj, name, spec_hard)

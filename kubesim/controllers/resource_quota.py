@@ -4,6 +4,7 @@ Quota admission (``apiserver/quota.py``) charges each create request by adding i
 
 - when a quota is created or changed;
 - when a counted object is deleted, finishes or changes its spec;
+- when a DeviceClass changes its extended resource;
 - five minutes after a charge, since the charged request may have failed;
 - every five minutes while a counted Pod is terminating, since one on a dead node stops counting some time after its grace period.
 
@@ -18,6 +19,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from kubesim.api import quantity
+from kubesim.api.device_claims import CLASSES
 from kubesim.api.kinds import kinds_of
 from kubesim.api.meta import is_terminating, key_of
 from kubesim.api.release import Release
@@ -86,6 +88,13 @@ def on_quota(view: View, old: Object | None, new: Object | None) -> Iterable[str
     return enqueue_own_key(view, old, new)
 
 
+@reads_fields("spec.extendedResourceName")
+def class_to_quotas(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """Enqueue all quotas when a DeviceClass gains or loses an extended resource, toward which its claims count."""
+    has_resource = any((each.get("spec") or {}).get("extendedResourceName") for each in (old, new) if each is not None)
+    return map(key_of, view.list(RESOURCE)) if has_resource else ()
+
+
 class ResourceQuotaController(ControllerBase):
     """Reconciles ResourceQuotas by ``namespace/name``."""
 
@@ -105,6 +114,8 @@ class ResourceQuotaController(ControllerBase):
         namespaced = [kind.resource for kind in kinds_of(release) if kind.namespaced]
         self.built_in_resources = sorted(name for name in namespaced if name not in UNCOUNTED_RESOURCES)
         self.watches = {name: mapper_of(name) for name in self.built_in_resources} | {RESOURCE: on_quota}
+        if release.has("DRAExtendedResource"):
+            self.watches[CLASSES] = class_to_quotas
 
     def custom_resource_mapper(self, resource: str) -> Mapper:
         """Watch every custom resource, since a quota can count it as ``count/<plural>.<group>``."""
@@ -144,6 +155,8 @@ def _may_count(name: str, resource: str) -> bool:
         return True
     if name.endswith(DEVICES_SUFFIX):
         return resource == DEVICE_CLAIMS
+    if resource == DEVICE_CLAIMS:
+        return name.startswith("requests.") and "/" in name  # an extended resource, which a DeviceClass may serve
     if resource == "pods":
         # Any name that is not an object count, a Service limit or a storage class limit may be a compute resource.
         return (

@@ -33,8 +33,8 @@ from kubesim.types import Object
 CONTROLLERS_THAT_SKIP_HELD = frozenset(
     f"{name}-controller"
     for name in (
-        "cronjob", "daemonset", "deployment", "horizontal-pod-autoscaler", "job", "namespace", "node-ipam", "pod-garbage-collector",
-        "replicaset", "replicationcontroller", "service-lb", "statefulset", "taint-eviction", "ttl-after-finished",
+        "cronjob", "daemonset", "deployment", "device-taint-eviction", "horizontal-pod-autoscaler", "job", "namespace", "node-ipam",
+        "pod-garbage-collector", "replicaset", "replicationcontroller", "service-lb", "statefulset", "taint-eviction", "ttl-after-finished",
     )
 ) | {"csi-provisioner"}  # fmt: skip
 

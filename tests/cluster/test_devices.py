@@ -4,10 +4,12 @@ import pytest
 
 from kubesim import Cluster, ManifestError
 from kubesim.testing import builders
+from tests.gpu_fleets import gpu_pod, started
 from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, device, request, slice_of
 
 FAST = f'device.attributes["{DRIVER}"].fast'
 TAINTED = device("t", taints=[{"key": "k", "effect": "NoExecute"}])
+CONDITIONAL = device("a", bindingConditions=["up"], bindingFailureConditions=["down"])
 
 
 def typed(kind, obj):
@@ -86,8 +88,7 @@ def test_a_selector_that_fails_keeps_no_cluster_busy_and_is_tried_when_the_devic
 
 
 WARNINGS = {
-    "evicts no Pod (and 1 more like it)": ([slice_of("node-1", TAINTED), slice_of("node-2", TAINTED)], []),
-    "bindingConditions": ([slice_of("node-1", device("a", bindingConditions=["up"], bindingFailureConditions=["down"]))], []),
+    "bindingConditions of its devices (and 1 more like it)": ([slice_of("node-1", CONDITIONAL), slice_of("node-2", CONDITIONAL)], []),
     "nodeAllocatableResourceMappings": ([slice_of("node-1", device("a", nodeAllocatableResourceMappings={"cpu": {}}))], []),
     "a list as one value": ([slice_of("node-1", {"name": "a", "attributes": {"numa": {"ints": [0, 1]}}})], []),
     "there is no such node": ([slice_of("gone", A)], []),
@@ -105,11 +106,17 @@ def test_what_is_not_modelled_gets_one_warning(text):
 def test_plain_devices_get_no_warning_and_a_dump_gets_the_same_ones():
     cluster = cluster_with([slice_of("node-1", A, B)], workload(request())).run_until_converged()
     assert cluster.warnings == cluster.waits() == []
-    dump = [*cluster.list("Node"), typed("ResourceSlice", slice_of("node-1", TAINTED))]
+    dump = [*cluster.list("Node"), typed("ResourceSlice", slice_of("node-1", CONDITIONAL))]
     told = " ".join(map(str, Cluster.from_snapshot(dump).warnings))
-    assert "evicts no Pod" in told
+    assert "bindingConditions" in told
 
 
 def test_a_gated_kind_is_refused_with_what_to_do():
     with pytest.raises(ManifestError, match="feature gate DRADeviceTaintRules"):
         Cluster(nodes=1).apply({"apiVersion": "resource.k8s.io/v1beta2", "kind": "DeviceTaintRule", "metadata": {"name": "bad"}})
+
+
+def test_a_pod_that_asks_by_an_extended_resource_gets_its_cause():
+    cluster = started("extended", [2], gpu_pod("a", "extended", 2), gpu_pod("b", "extended"))
+    (wait,) = cluster.run_until_converged().waits()
+    assert wait.waits_for.endswith('Request "nvidia.com/gpu": 0 of 2 matching devices can be had, because other claims have them.')

@@ -8,7 +8,7 @@ from tests.apiserver import builders
 CLASS = {"kind": "DeviceClass", "metadata": {"name": "gpu"}, "spec": {}}
 
 
-def manifests() -> list[dict[str, Any]]:
+def manifests(**device: Any) -> list[dict[str, Any]]:
     version = KINDS.get("resourceclaims.resource.k8s.io").api_version
     request = {"name": "one", "exactly": {"deviceClassName": "gpu"}}
     template = {
@@ -17,7 +17,7 @@ def manifests() -> list[dict[str, Any]]:
         "spec": {"spec": {"devices": {"requests": [request]}}},
     }
     devices = {"driver": "gpu.example.com", "nodeName": "node-1", "pool": {"name": "node-1", "generation": 1, "resourceSliceCount": 1}}
-    slices = {"kind": "ResourceSlice", "metadata": {"name": "node-1"}, "spec": {**devices, "devices": [{"name": "gpu-0"}]}}
+    slices = {"kind": "ResourceSlice", "metadata": {"name": "node-1"}, "spec": {**devices, "devices": [{"name": "gpu-0", **device}]}}
     return [{"apiVersion": version, **each} for each in (CLASS, template, slices)]
 
 

@@ -194,6 +194,10 @@ def devices(cluster):
     cluster.apply(device_manifests(), pod_with_device("train", "30m"))
     yield
     yield
+    cluster.apply(pod_with_device("serve", "100h"))
+    yield
+    cluster.apply(device_manifests(taints=[{"key": "broken", "effect": "NoExecute"}]))
+    yield
 
 
 SCENARIOS = (

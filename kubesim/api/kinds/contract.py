@@ -67,6 +67,8 @@ class Strategy:
     default: Callable[[Object], Object] = _unchanged
     prepare_create: Callable[[Object], Object] = _unchanged
     prepare_update: Callable[[Object, Object], Object] = _keep_new  # (new, old): keeps the old status; does not raise the generation
+    # (new, old, the current timestamp), after ``prepare_update``: sets the times that upstream defaults from its clock.
+    stamp_update: Callable[[Object, Object, str], Object] | None = None
     prepare_status: Callable[[Object, Object], Object] = _keep_new  # (new, old) for the status subresource: returns a new object
     validate: Callable[[Object], Sequence[FieldError]] = _no_errors
     validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # runs on create, in addition to ``validate``

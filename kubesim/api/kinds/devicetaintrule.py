@@ -22,6 +22,7 @@ from kubesim.api.kinds.parts.copy_on_write import (
 from kubesim.api.kinds.parts.device_rules import pool_name_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.resourceslice import taint_errors
+from kubesim.api.meta import with_field
 from kubesim.types import Object
 
 
@@ -33,8 +34,14 @@ def _prepare_create(rule: Object) -> Object:
     return without_status(_with_time_added(rule, rule["metadata"].get("creationTimestamp")))
 
 
-def _prepare_update(new: Object, old: Object) -> Object:
-    return keep_status(_with_time_added(new, get_in(old, "spec", "taint", "timeAdded")), old)
+def _stamp_update(new: Object, old: Object, now: str) -> Object:
+    """Keep ``timeAdded``, unless the effect changes. Tolerations then begin now, even if the client sends the old time back."""
+    old_taint = get_in(old, "spec", "taint") or {}
+    new = _with_time_added(new, old_taint.get("timeAdded") or now)
+    taint = get_in(new, "spec", "taint")
+    if taint and taint.get("effect") != old_taint.get("effect") and taint["timeAdded"] == old_taint.get("timeAdded"):
+        return with_field(new, ("spec", "taint", "timeAdded"), now)
+    return new
 
 
 def _validate(rule: Object) -> Sequence[FieldError]:
@@ -51,7 +58,8 @@ def _validate(rule: Object) -> Sequence[FieldError]:
 
 STRATEGY = Strategy(
     prepare_create=_prepare_create,
-    prepare_update=_prepare_update,
+    prepare_update=keep_status,
+    stamp_update=_stamp_update,
     prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,
     validate_status=status_conditions_errors,

@@ -1,4 +1,4 @@
-"""The ResourceSlice kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
+"""The ResourceSlice kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/resource/validation/validation.go.
 """
@@ -19,7 +19,7 @@ from kubesim.api.kinds.parts.checks import (
     syntax_errors,
 )
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import text_at
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field_items, map_spec, text_at, with_defaults
 from kubesim.api.kinds.parts.device_rules import EFFECTS, list_item_errors, pool_name_errors, qualified_name_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, update_with_immutable
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
@@ -34,6 +34,23 @@ _NUMBER, _PRERELEASE_ID = r"(0|[1-9]\d*)", r"(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-
 _SEMVER = re.compile(
     rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(-{_PRERELEASE_ID}(\.{_PRERELEASE_ID})*)?(\+[0-9a-zA-Z-]+(\.[0-9a-zA-Z-]+)*)?\Z", re.ASCII
 )
+
+
+def _with_times_added(slice_: Object, old: Object, now: str) -> Object:
+    """Default the ``timeAdded`` of each taint. One that its device had in the ``old`` slice keeps its time."""
+
+    def identity(device: Object, taint: Object) -> tuple[object, ...]:
+        return device.get("name"), taint.get("key"), taint.get("value"), taint.get("effect")
+
+    old_devices = get_in(old, "spec", "devices") or ()
+    times = {identity(device, taint): taint.get("timeAdded") for device in old_devices for taint in device.get("taints") or ()}
+
+    def stamped(device: Object) -> Object:
+        return map_field_items(
+            device, "taints", lambda taint: with_defaults(taint, {"timeAdded": times.get(identity(device, taint)) or now})
+        )
+
+    return map_spec(slice_, lambda spec: map_field_items(spec, "devices", stamped))
 
 
 def _validate(slice_: Object) -> Sequence[FieldError]:
@@ -112,6 +129,8 @@ def taint_errors(taint: Object, path: str) -> list[FieldError]:
 
 
 STRATEGY = Strategy(
+    prepare_create=lambda slice_: _with_times_added(slice_, {}, slice_["metadata"].get("creationTimestamp")),
+    stamp_update=_with_times_added,
     update_error_order=WITHOUT_INVALID_METADATA,
     validate=_validate,
     validate_update=update_with_immutable("spec.driver", "spec.pool.name", "spec.nodeName"),

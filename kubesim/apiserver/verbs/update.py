@@ -61,6 +61,8 @@ def main_resource_update(api: Pipeline, resource: Resource, request: Request, ne
     """The strategy of the main resource: prepare and validate the updated object, and increment its generation if needed."""
     kind = resource.kind
     obj = kind.prepare_update(new, old)
+    if kind.stamp_update is not None:
+        obj = kind.stamp_update(obj, old, api.storage.now_text())
     extension = api.extensions.get(resource.name)  # extra write logic that some resources have
     if extension is not None:
         obj = extension.prepare_update(obj, old)

@@ -11,8 +11,19 @@ from collections.abc import Iterable
 from heapq import heappop, heappush
 
 from kubesim.api import quantity
-from kubesim.api.meta import key_of
-from kubesim.apiserver.quota import CLAIM_CLASS_FIELDS, RESOURCE, Usage, counted_until_ns, covers, usage_of
+from kubesim.api.device_claims import CLASSES
+from kubesim.api.meta import key_of, namespace_of
+from kubesim.apiserver.quota import (
+    CLAIM_CLASS_FIELDS,
+    DEVICE_CLAIMS,
+    RESOURCE,
+    Usage,
+    counted_until_ns,
+    covers,
+    extended_usage,
+    paying_pod_name,
+    usage_of,
+)
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.manager.view import Caches
 from kubesim.types import Object
@@ -72,6 +83,9 @@ class QuotaUsage:
             for key in resource_usage.take_changed(now_ns):
                 obj = self._caches.get(resource, key)
                 usage = usage_of(resource, obj, now_ns) if obj is not None and covers(quota, resource, obj) else {}
+                if resource == DEVICE_CLAIMS and obj is not None and usage and self._caches.release.has("DRAExtendedResource"):
+                    pod = self._caches.get("pods", f"{namespace_of(obj)}/{paying_pod_name(obj)}")
+                    usage |= extended_usage(obj, self._caches.list(CLASSES), pod, now_ns)
                 resource_usage.set_usage(key, {name: amount for name, amount in usage.items() if name in total})
                 end_ns = counted_until_ns(obj) if obj is not None and "pods" in usage else None
                 if end_ns is not None:
@@ -105,6 +119,8 @@ class QuotaUsage:
 
         # ``while_any`` skips the handler while ``by_namespace`` is empty.
         self._caches.informer(resource).add_keyed_handler(on_change, while_any=by_namespace)
+        if resource == DEVICE_CLAIMS and self._caches.release.has("DRAExtendedResource"):  # a class decides what its claims count as
+            self._caches.informer(CLASSES).add_keyed_handler(lambda key, old, new: by_namespace.clear())
 
     @reads_fields("spec")
     def _on_quota(self, key: str, old: Object | None, new: Object | None) -> None:

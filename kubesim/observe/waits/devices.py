@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import cached_property
 
 from kubesim.api.meta import key_of
+from kubesim.api.resources import pod_requests
 from kubesim.observe.waits.wait import Lister
 from kubesim.scheduler.plugins.devices import (
     Device,
@@ -23,6 +24,7 @@ from kubesim.scheduler.plugins.devices import (
     pool_conflict,
     with_rule_taints,
 )
+from kubesim.scheduler.state.extended_resources import classes_by_resource
 from kubesim.types import Object, ReadOnlyObject
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."
@@ -46,11 +48,18 @@ class DeviceCauses:
         entries = (*pod["spec"].get("resourceClaims", ()), *pod["status"].get("resourceClaimStatuses", ()))
         claims = (self._claims.get(f"{pod['metadata']['namespace']}/{each.get('resourceClaimName')}") for each in entries)
         specs = [claim["spec"].get("devices", {}) for claim in claims if claim and not claim.get("status", {}).get("allocation")]
+        specs.append({"requests": self._extended_requests(pod)})
         key = repr(specs)
         if key not in self._causes:
             shortages = (self._shortage(request) for spec in specs for request in spec.get("requests", ()))
             self._causes[key] = next(filter(None, shortages), NO_NODE_FITS_ALL) if self._devices else NO_SLICES
         return self._causes[key]
+
+    def _extended_requests(self, pod: Object) -> list[Object]:
+        """Return a request for each extended resource of a Pod that a DeviceClass serves, named after the resource."""
+        classes = classes_by_resource(self._classes.values())
+        counts = {name: count for name, count in pod_requests(pod["spec"]).items() if count and name in classes}
+        return [{"name": name, "exactly": {"deviceClassName": classes[name], "count": count}} for name, count in counts.items()]
 
     def _shortage(self, request: Object) -> str:
         """Why the whole cluster has too few devices for a request, or ""."""

@@ -104,7 +104,8 @@ class _ClaimExplainer:
         self._objects = objects
 
     def extend(self, pod: Object, reason: Reason) -> Reason:
-        return reason._replace(text=self._extended_text(pod, reason)) if pod["spec"].get("resourceClaims") else reason
+        may_claim = pod["spec"].get("resourceClaims") or not pod["spec"].get("nodeName")  # also by an extended resource
+        return reason._replace(text=self._extended_text(pod, reason)) if may_claim else reason
 
     def _extended_text(self, pod: Object, reason: Reason) -> str:
         # These are kube-scheduler's words in the Pod's status, which may come from a dump.

@@ -231,6 +231,7 @@ def test_the_script_gives_every_controller_something_to_do() -> None:
         "snapshot-controller",
         "taint-eviction-controller",
         "resourceclaim-reservations",
+        "device-taint-eviction-controller",
     }
     idle |= {"persistentvolume-expander-controller", "node-ipam-controller"}
     _, writers = undisturbed()

@@ -1,6 +1,7 @@
 """The invariants of nodes: their conditions and taints, and the Pods that must leave them."""
 
 from kubesim.api import meta
+from kubesim.api.device_claims import CLAIM_ANNOTATION, CLAIMS, RULES, SLICES, allocation_results, current_slices, pool_id, rule_selects
 from kubesim.kernel.time import parse_time
 from kubesim.testing.invariants import rules
 from kubesim.testing.invariants.contract import Checks, Problems
@@ -139,6 +140,30 @@ def _evicts_when_due(state: State, pod: Object) -> Problems:
         return
     for taint in _must_leave(state, pod):
         yield f"stays on {pod['spec']['nodeName']} despite the taint {taint['key']}"
+
+
+def _device_taints(state: State, result: Object) -> list[Object]:
+    """Return the taints of an allocated device."""
+    specs = [each["spec"] for each in state.all(SLICES) if pool_id(each["spec"]) == f"{result['driver']}/{result['pool']}"]
+    devices = [each for spec in (current_slices(specs) if specs else ()) for each in spec.get("devices") or ()]
+    published = [taint for each in devices if each["name"] == result["device"] for taint in each.get("taints") or ()]
+    return published + [rule["spec"]["taint"] for rule in state.all(RULES) if rule_selects(rule, result)]
+
+
+@Checks("device-taint-eviction-controller", CLAIMS).final(rules.EVICTIONS)
+def _evicts_from_tainted_devices(state: State, claim: Object) -> Problems:
+    """No Pod keeps a device with a NoExecute taint that its claim does not tolerate for ever."""
+    pods = (state.get("pods", each["name"], claim) for each in field(claim, "status", "reservedFor", default=()))
+    pod = next((pod for pod in pods if pod and is_active(pod) and pod["spec"].get("nodeName")), None)
+    if pod is None or CLAIM_ANNOTATION in meta.annotations_of(claim):
+        return
+    for result in allocation_results(claim):
+        lasting = [
+            each for each in result.get("tolerations") or () if each.get("effect") == "NoExecute" and "tolerationSeconds" not in each
+        ]
+        for taint in _device_taints(state, result):
+            if taint["effect"] == "NoExecute" and toleration_of({"spec": {"tolerations": lasting}}, taint) is None:
+                yield f"lets {describe(pod)} keep {result['device']} despite the taint {taint['key']}"
 
 
 def _is_abandoned(state: State, pod: Object) -> bool:
