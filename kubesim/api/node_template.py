@@ -11,6 +11,7 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.conditions import is_true
+from kubesim.api.device_claims import SLICES, current_slices, pool_id
 from kubesim.api.meta import annotations_of, labels_of, name_of, namespace_of, uid_of
 from kubesim.api.node_labels import (
     HOSTNAME,
@@ -26,7 +27,6 @@ from kubesim.api.reading.documents import value_at
 from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, TOTAL
 from kubesim.types import Object
 
-SLICES = "resourceslices.resource.k8s.io"
 MIRROR = "kubernetes.io/config.mirror"
 ObjectsOf = Callable[[str], Iterable[Object]]  # lists the objects of a resource, as Cluster.objects and Snapshot.all do
 
@@ -128,7 +128,7 @@ class NodeTemplates:
             node,
             machine_keys,
             self.typical_drivers(samples),
-            self._typical_slices(samples),
+            typical_slices([self._slices.get(name_of(node), ()) for node in samples]),
             self._typical_capacities(samples),
             self._static_pods(samples),
         )
@@ -151,19 +151,6 @@ class NodeTemplates:
         on_most_nodes = (each for each in entries.values() if 2 * len(each) >= len(nodes))
         return [_median(each, lambda entry: value_at(entry, "allocatable.count") or 0) for each in on_most_nodes]
 
-    def _typical_slices(self, nodes: Sequence[Object]) -> list[Object]:
-        """Return the ResourceSlice specs of the node with the median number of devices, or none unless most nodes have slices.
-
-        Only the latest generation of each device pool is kept. Device taints are dropped, because they mark one device as broken.
-        """
-        published = [self._slices[name_of(node)] for node in nodes if name_of(node) in self._slices]
-        if 2 * len(published) < len(nodes):
-            return []
-        specs = _median(published, lambda each: sum(len(spec.get("devices", ())) for spec in each))
-        generations = _group_by_key(((spec["driver"], spec["pool"]["name"]), spec["pool"].get("generation", 0)) for spec in specs)
-        current = (spec for spec in specs if spec["pool"].get("generation", 0) == max(generations[spec["driver"], spec["pool"]["name"]]))
-        return [{**spec, "devices": list(map(_untainted, spec["devices"]))} if "devices" in spec else spec for spec in current]
-
     def _typical_capacities(self, nodes: Sequence[Object]) -> list[Object]:
         """Return the CSIStorageCapacity of median size for each storage class in which most nodes have a local disk."""
         pairs = ((key, labels_of(node)[key]) for node in nodes for key in self._machine_labels.of(node))
@@ -180,6 +167,20 @@ class NodeTemplates:
             for (namespace, name), pods in by_name.items()
             if 2 * len(pods) >= len(nodes)
         ]
+
+
+def typical_slices(by_node: Sequence[Sequence[Object]]) -> list[Object]:
+    """Return the ResourceSlice specs of the node with the median number of devices, or none unless most nodes have slices.
+
+    Only the latest generation of each device pool is kept. Device taints are dropped, because they mark one device as broken.
+    """
+    published = list(filter(None, by_node))
+    if 2 * len(published) < len(by_node):
+        return []
+    specs = _median(published, lambda each: sum(len(spec.get("devices", ())) for spec in each))
+    pools = _group_by_key((pool_id(spec), spec) for spec in specs)
+    current = (spec for each in pools.values() for spec in current_slices(each))
+    return [{**spec, "devices": list(map(_untainted, spec["devices"]))} if "devices" in spec else {**spec} for spec in current]
 
 
 def _group_by_key(pairs: Iterable[tuple[Any, Any]]) -> dict[Any, list[Any]]:

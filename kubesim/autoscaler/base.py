@@ -9,10 +9,11 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from kubesim._core.autoscaler.pod_tracking import AutoscalerBase
+from kubesim.api.device_claims import SLICES
 from kubesim.api.meta import is_terminating, labels_of
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
-from kubesim.autoscaler.checks import CLAIMS_WARNING, DEVICES_WARNING, is_too_large, serves_extended_resource, unusable_pool_warnings
+from kubesim.autoscaler.checks import is_too_large, unusable_pool_warnings
 from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain_rules import KeepReason, Reason
 from kubesim.autoscaler.environment import Environment
@@ -25,7 +26,6 @@ from kubesim.controllers.volume.topology import also_by_standard_zone, driver_zo
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import EPOCH_NS, format_duration
-from kubesim.scheduler.state import CLASS_RESOURCE_PREFIX
 from kubesim.types import Object
 from kubesim.workload.nodes import HOSTNAME
 
@@ -89,6 +89,7 @@ class Autoscaler(AutoscalerBase, ABC):
         self.start_ns = self.kernel.now_ns
         self._checked_daemons_version = -1  # the version of the DaemonSets that ``warn_of_unusable_pools`` last checked the pools against
         self._has_warned_too_large = self._has_warned_flapping = False
+        self._has_slices = self._are_template_slices_stale = False
         self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
 
@@ -125,6 +126,10 @@ class Autoscaler(AutoscalerBase, ABC):
     @abstractmethod
     def is_too_slow(self, offering: Offering) -> bool:
         """Return whether each node of an offering is abandoned, or expires, before it can run a Pod."""
+
+    @abstractmethod
+    def warn_of_devices(self, pod: Pod) -> None:
+        """Warn if a Pod that no pool can give a node needs devices that the autoscaler does not see."""
 
     def may_give_label(self, offering: Offering, key: str, value: str) -> bool:
         """Return False if no new node of an offering will have a label."""
@@ -163,6 +168,7 @@ class Autoscaler(AutoscalerBase, ABC):
         if is_new:
             self.fleet.adopt(node, self.cloud.offering_of(obj))
             self.view.columns.group_N[node.row] = self.group_of(node)
+            self._are_template_slices_stale = self._has_slices
             self.history.restart()  # the cluster was changed from outside, so restart the detection of endless scaling loops
         else:
             try:
@@ -193,11 +199,19 @@ class Autoscaler(AutoscalerBase, ABC):
         """Handle an added, updated or deleted object of one of ``view.resources``."""
         if new is not None:
             self.view.set_object(resource, self._for_new_nodes(new) if resource in (CLASSES, VOLUMES) else new)
-            if serves_extended_resource(new):
-                self.warn(DEVICES_WARNING)
         elif old is not None:
             self.view.remove_object(resource, old)
+        if resource == SLICES:
+            self._has_slices = self._are_template_slices_stale = True
         self.changed()
+
+    def update_template_slices(self) -> None:
+        """Let new nodes have the devices that the nodes of their pool have now."""
+        if self._are_template_slices_stale:
+            from kubesim.autoscaler.devices import copy_slices_to_templates
+
+            self._are_template_slices_stale = False
+            copy_slices_to_templates(self.view, self.cloud)
 
     def _for_new_nodes(self, storage: Object) -> Object:
         """Let a StorageClass or PersistentVolume accept new nodes that get its driver's zone label only once they run.
@@ -256,12 +270,9 @@ class Autoscaler(AutoscalerBase, ABC):
             if pod.is_checked:
                 continue
             pod.is_checked = True
-            if pod.info.obj["spec"].get("resourceClaims"):
-                self.warn(CLAIMS_WARNING, "pools")
+            self.warn_of_devices(pod)
             if not self._has_warned_too_large and is_too_large(self.view, self.cloud, pod):
                 self._has_warned_too_large = True
-                if CLASS_RESOURCE_PREFIX in "".join(pod.facts.requests.real):
-                    self.warn(DEVICES_WARNING)
                 message = f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets"
                 self.warn(message, "pools", code="too-large-for-pools")
 

@@ -7,30 +7,18 @@ the simulated cloud provider, ``View`` is the autoscaler's copy of the cluster, 
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from kubesim.api.meta import name_of
+from kubesim.api.meta import name_of, without_keys
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.node_template import NodeTemplate
-from kubesim.api.reading.documents import value_at
 from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.options import REGISTRATION_NS_MAX, CaOptions, KarpenterOptions
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import format_duration
-from kubesim.scheduler.state import pod_uid_of
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.workload.pools import Pool
-
-DEVICES_WARNING = (
-    "extended resources that a DeviceClass serves are not counted: their Pods get no new node, and keep the node that they have"
-)
-CLAIMS_WARNING = "a pool does not describe devices, so a new node has no ResourceSlices, and cannot help a Pod that claims its devices"
-
-
-def serves_extended_resource(obj: Object) -> bool:
-    """Whether an object is a DeviceClass that names an extended resource, or the ResourceClaim for a Pod's extended resources."""
-    return bool(value_at(obj, "spec.extendedResourceName") or pod_uid_of(obj))
 
 
 def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions, cloud: Cloud, nodes: Sequence[Object]) -> Iterator[str]:
@@ -85,4 +73,5 @@ def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
     """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods."""
     free_by_offering = (view.daemons.free_resources_on(offering.template) for offering in cloud.offerings)
     # ``pod.facts`` is the parsed spec, and ``requests.real`` its requests without the scheduler's non-zero defaults.
-    return all(any(amount > free.get(name, 0) for name, amount in pod.facts.requests.real.items()) for free in free_by_offering)
+    requests = without_keys(pod.facts.requests.real, *view.engine.objects.device_classes)
+    return all(any(amount > free.get(name, 0) for name, amount in requests.items()) for free in free_by_offering)

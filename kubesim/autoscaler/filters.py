@@ -8,13 +8,16 @@ required term.
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim._core.autoscaler.gpu_fit import GpuFitChecker
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler import Diagnosis, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.runtime import NodeVerdicts
 from kubesim.scheduler.state import DEVICES
+
+if TYPE_CHECKING:
+    from kubesim.autoscaler.devices import ClaimMoves
 
 
 class Filters:
@@ -30,6 +33,7 @@ class Filters:
 
     def __init__(self, engine: SchedulingEngine, version: Callable[[], int]) -> None:
         self._queries, self._table, self._version = engine.filters, engine.node_table(), version
+        self._engine = engine
         self._feasible_cache: dict[Hashable, Any] = {}
         self._cache_version: object = None
         self.checks_all_resources = engine.filters.checks_all_resources
@@ -38,6 +42,13 @@ class Filters:
         has_standard_filters = profiles_agree_on_gpus and not engine.filters.has_custom_filter
         self.allows_plain_pods = self.checks_all_resources and has_standard_filters
         self.gpu_checker = GpuFitChecker(self._table) if all(shares_gpus) and has_standard_filters else None
+
+    @property
+    def claim_moves(self) -> "ClaimMoves":
+        """What moves the devices of a Pod along with it."""
+        from kubesim.autoscaler.devices import ClaimMoves
+
+        return ClaimMoves(self._engine)
 
     def node_rule_verdicts(self, pod: Pod) -> NodeVerdicts | None:
         """Return the up-to-date mask of a plain Pod. Return None for any other Pod, or if another Pod's anti-affinity selects it."""
@@ -92,5 +103,4 @@ class Filters:
 def filters_only(config: SchedulerConfig) -> SchedulerConfig:
     """Return the scheduler configuration without extenders and score plugins."""
     profiles = (replace(each, points={**each.points, "preScore": (), "score": ()}) for each in config.profiles)
-    release = config.release.with_gates({"DRAExtendedResource": False})  # the autoscalers' searches count only allocatable amounts
-    return replace(config, extenders=(), profiles=tuple(profiles), release=release)
+    return replace(config, extenders=(), profiles=tuple(profiles))

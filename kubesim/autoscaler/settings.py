@@ -72,7 +72,7 @@ class AutoscalerSettings:
         # A ``View`` is the autoscaler's model of the cluster. In Karpenter's, a Pod that is only nominated to a node uses nothing there.
         autoscaler: Autoscaler
         if isinstance(self.options, KarpenterOptions):
-            view = View(_without_topology(scheduler), plugins, counts_nominated=False, clock=clock)
+            view = View(_for_karpenter(scheduler), plugins, counts_nominated=False, clock=clock)
             autoscaler = Karpenter(view, cloud, environment, warnings, self.options)
         else:
             view = View(scheduler, plugins, self.options.expendable_pods_priority_cutoff, clock=clock)
@@ -85,14 +85,17 @@ class AutoscalerSettings:
         return autoscaler
 
 
-def _without_topology(config: SchedulerConfig) -> SchedulerConfig:
-    """Remove the topology spread and Pod affinity plugins, because Karpenter has its own implementation of both."""
+def _for_karpenter(config: SchedulerConfig) -> SchedulerConfig:
+    """Remove the topology spread and Pod affinity plugins, because Karpenter has its own implementation of both.
+
+    It also takes an extended resource for one of a device plugin, even if a DeviceClass serves it.
+    """
     profiles = []
     for profile in config.profiles:
         plugins = tuple(each for each in profile.plugins if each.name not in TOPOLOGY_PLUGINS)
         points = {point: tuple(name for name in names if name not in TOPOLOGY_PLUGINS) for point, names in profile.points.items()}
         profiles.append(replace(profile, plugins=plugins, points=points))
-    return replace(config, profiles=tuple(profiles))
+    return replace(config, profiles=tuple(profiles), release=config.release.with_gates({"DRAExtendedResource": False}))
 
 
 def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Sequence[Pool]) -> AutoscalerSettings:

@@ -14,6 +14,7 @@ from kubesim._core.autoscaler.pod_tracking import ViewBase
 from kubesim._core.autoscaler.search import Search, search_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
+from kubesim.api.device_claims import CLASSES
 from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resource_metrics import METRICS_KINDS, NODE_METRICS
@@ -168,6 +169,8 @@ class View(ViewBase):
 
     def _classify_pod(self, pod: Pod) -> None:
         """Classify a Pod that is being added. The base class calls this."""
+        if self.engine.objects.device_classes and self.engine.note_devices(pod.info):
+            pod.mask = None  # its spec does not show that it needs all filters
         if pod.is_daemon:
             self.daemons.observe_pod(pod)
         elif pod.mask is None:
@@ -194,6 +197,9 @@ class View(ViewBase):
             self._budget_index.set(key_of(obj), selectors.from_object(obj["spec"].get("selector")), [namespace_of(obj)])
         if resource not in (DAEMON_SETS, BUDGETS) or resource in self.plugin_resources:
             self.engine.set_object(self._watched[resource], obj)
+        if resource == CLASSES:
+            for pod in self.pods.values():
+                self._classify_pod(pod)
 
     def remove_object(self, resource: str, obj: Object) -> None:
         """Undo ``set_object``."""

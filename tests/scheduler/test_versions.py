@@ -102,11 +102,10 @@ def test_a_taint_rule_in_its_beta_version_applies(options):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("autoscaler", ["cluster-autoscaler", "karpenter"])
 @pytest.mark.parametrize(("named", "devices"), [(True, 0), (False, 0), (False, 1)])
-def test_an_autoscaler_says_that_it_does_not_count_devices(autoscaler, named, devices):
+def test_karpenter_says_that_it_does_not_count_devices(named, devices):
     pools = [{"name": "gpu", "price": 1, "count": 1, "allocatable": {"cpu": 4, "memory": "16Gi"}}]
-    with Cluster(autoscaler=autoscaler, pools=pools) as cluster:
+    with Cluster(autoscaler="karpenter", pools=pools) as cluster:
         cluster.apply(device_object("DeviceClass", "gpu"), gpu_slice("gpu-1", devices), manifest("plain"))
         assert not any("DeviceClass" in str(each) for each in cluster.run_for("1m").warnings)
         if named:

@@ -14,6 +14,7 @@ The reference implementation is in tests/autoscaler/test_search.py.
 from kubesim._core.autoscaler.records cimport NodeBase, PodBase
 from kubesim._core.autoscaler.search cimport Search
 from kubesim._core.scheduler.changes cimport ChangeLog
+from kubesim._core.scheduler.reading cimport DEVICES
 from kubesim._core.scheduler.undo cimport UndoLog
 from kubesim._core.scheduler.verdicts cimport Mask
 
@@ -34,8 +35,8 @@ cdef class Moves:
         self.node_log = table.node_log
         self.index_of_pods = table.index_of_pods
         self.filters = filters
-        self.add_in_full = partial(add_pod, table)
-        self.remove_in_full = partial(remove_pod, table)
+        self.add_in_full = partial(add_pod, table, filters)
+        self.remove_in_full = partial(remove_pod, table, filters)
 
     def mark(self):
         """Return the current position in the undo log."""
@@ -72,8 +73,8 @@ cdef class Moves:
         mask = self.filters.node_rule_verdicts(pod)  # None unless only resources, selectors and taints decide where the Pod fits
         if mask is not None:
             return search.find(pod, mask)
-        # Slow path: run all filters, unless no row has enough free resources anyway.
-        if self.filters.checks_all_resources and not search.has_resources_for(pod):
+        # Slow path: run all filters, unless no row has enough free resources anyway. Devices may serve one that a row lacks.
+        if self.filters.checks_all_resources and not pod.facts.features & DEVICES and not search.has_resources_for(pod):
             return -1
         return search.find(pod, Mask(self.feasible_N(pod)), checks_amounts=False)  # resources are up to the filters
 
@@ -97,15 +98,26 @@ cdef class Moves:
         return row
 
 
-def add_pod(table, pod, row):
+def add_pod(table, filters, pod, row):
     """Add an unbound copy of a Pod, as its controller would recreate it, to a row. Return the function that reverts this."""
     info = pod.unbound_info()
     table.add_pod(info, table.names[row])
-    return partial(table.remove_pod, info)
+    undo = partial(table.remove_pod, info)
+    if info.facts.features & DEVICES and pod.is_movable:
+        return partial(undo_both, filters.claim_moves.allocate(info, row), undo)
+    return undo
 
 
-def remove_pod(table, pod, row):
+def remove_pod(table, filters, pod, row):
     """Remove a Pod from a row; return the function that reverts this."""
     info = table.pods[row][pod.uid]
     table.remove_pod(info)
-    return partial(table.add_pod, info, table.names[row])
+    undo = partial(table.add_pod, info, table.names[row])
+    if info.facts.features & DEVICES:
+        return partial(undo_both, filters.claim_moves.release(info), undo)
+    return undo
+
+
+def undo_both(undo_claims, undo_pod):
+    undo_claims()
+    undo_pod()

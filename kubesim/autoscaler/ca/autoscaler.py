@@ -33,12 +33,14 @@ from kubesim.autoscaler.records import CA_PREFIX, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial, format_reason_counts
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import SECOND, format_duration, parse_go_duration
+from kubesim.scheduler.state import DEVICES
 from kubesim.snapshot.model import list_briefly
 
 # A scale-up waits until the oldest pending Pod, and the oldest one that requests GPUs, have these ages.
 POD_AGE_NS_MIN, GPU_POD_AGE_NS_MIN = 2 * SECOND, 30 * SECOND
 SCALE_UP_DELAY = f"{CA_PREFIX}pod-scale-up-delay"
 UNHEALTHY = "too many nodes are unready, so Cluster Autoscaler does nothing"
+NO_SLICES = "a new node has no ResourceSlices if its pool has no nodes to copy them from, and cannot help a Pod that claims its devices"
 
 
 class ClusterAutoscaler(Autoscaler):
@@ -96,6 +98,7 @@ class ClusterAutoscaler(Autoscaler):
             self.warn(UNHEALTHY)
             self.scale_down.reset()
             return
+        self.update_template_slices()
         self.warn_of_unusable_pools(pending_pods=())
         may_add = self.adds_nodes and self.may_act()  # ``may_act`` is false while the autoscaler is paused for flapping
         with Trial(self.view) as trial:
@@ -166,6 +169,13 @@ class ClusterAutoscaler(Autoscaler):
                 self.record_event(pod.uid, pod, "Normal", "NotTriggerScaleUp", f"pod didn't trigger scale-up: {summary}")
         self._wake_after_backoffs()
         return None
+
+    def warn_of_devices(self, pod: Pod) -> None:
+        """Warn if no pool has devices, or if a pool has no node that could show them."""
+        if pod.facts.features & DEVICES:
+            without = [each for each in self.cloud.offerings if not each.template.slices]
+            if len(without) == len(self.cloud.offerings) or not all(self.fleet.sizes[each.pool.name] for each in without):
+                self.warn(NO_SLICES, "pools")
 
     def _wake_after_backoffs(self) -> None:
         """Schedule the loop for the end of each backoff. A retry that is certain to fail gets a background timer."""
@@ -251,6 +261,7 @@ class ClusterAutoscaler(Autoscaler):
         """Name the starting node that the Pod waits for, or explain why each group cannot give it a node."""
         if not self._is_healthy():
             return Outlook(UNHEALTHY)
+        self.update_template_slices()
         with self._explanation_trial() as trial:
             unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
             if pod in placed:  # ``placed`` maps a Pod to the row of the node that it fits on

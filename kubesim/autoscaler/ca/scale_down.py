@@ -23,21 +23,31 @@ from kubesim.autoscaler.view import View
 
 TO_BE_DELETED = "ToBeDeletedByClusterAutoscaler"
 GPU_RESOURCES = (GPU, "amd.com/gpu", SHARE_RESOURCE)
+SHARE_SCALE = 10**9
 DRAINING_TAINT = {"key": TO_BE_DELETED, "effect": "NoSchedule"}
 
 
 def utilization(view: View, options: CaOptions) -> Utilization:
-    """Return the current utilization of the nodes: their Pods' requests divided by their allocatable resources."""
+    """Return the current utilization of the nodes: their Pods' requests divided by their allocatable resources.
+
+    For a node with ResourceSlices and without a device plugin's GPUs, it is the allocated share of its devices instead.
+    """
     table = view.table
     used_NR, allocatable_NR = table.used_NR, table.allocatable_NR
     ignored = list(_ignored_pods(view, options))
-    if ignored:
+    has_slices = view.engine.objects.version("resourceslices") > 0
+    if ignored or has_slices:
         used_NR, allocatable_NR = used_NR.copy(), allocatable_NR.copy()
     for row, pod, reduces_allocatable in ignored:
         for column, amount in pod.demand.items():
             used_NR[row, column] -= amount
             if reduces_allocatable:
                 allocatable_NR[row, column] -= amount
+    if has_slices:
+        from kubesim.autoscaler.devices import device_utilizations
+
+        for row, share in device_utilizations(view).items():  # it takes the place of the first two columns, cpu and memory
+            used_NR[row, :2], allocatable_NR[row, :2] = round(share * SHARE_SCALE), SHARE_SCALE
     gpu_columns = [column for column in map(table.columns.find, GPU_RESOURCES) if column >= 0]
     threshold, gpu_threshold = options.scale_down_utilization_threshold, options.scale_down_gpu_utilization_threshold
     return Utilization(used_NR, allocatable_NR, gpu_columns, threshold, gpu_threshold)

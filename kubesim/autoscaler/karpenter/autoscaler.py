@@ -12,10 +12,12 @@ Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from functools import partial
 
 from kubesim.api.meta import name_of
 from kubesim.api.problems import ManifestError, Problem
+from kubesim.api.reading.documents import value_at
 from kubesim.autoscaler.base import INTERRUPTED, Autoscaler, Outlook, describe_pods
 from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain_rules import DISRUPTED_TAINT, KeepReason
@@ -33,11 +35,17 @@ from kubesim.autoscaler.records import DELETING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import MINUTE, SECOND, format_duration
+from kubesim.scheduler.state import CLASS_RESOURCE_PREFIX, DEVICES, pod_uid_of
 from kubesim.types import Object
 
 RETRY_NS = 10 * SECOND
 UNAVAILABLE_NS = 3 * MINUTE  # a sold-out offering is not tried again for this long
 RETRIES_MAX = 30  # retries of a batch that broke a tie at random, while nothing changes and no node starts
+# As upstream, whose ignore-dra-requests is on by default.
+CLAIMS_WARNING = "a planned node has no ResourceSlices, so a Pod that claims its devices gets no new node, and keeps the node that it has"
+DEVICES_WARNING = (
+    "extended resources that a DeviceClass serves are not counted: their Pods get no new node, and keep the node that they have"
+)
 
 
 class Karpenter(Autoscaler):
@@ -86,6 +94,19 @@ class Karpenter(Autoscaler):
             self.occupancy_changed(self.kernel.now_ns)
         self.state.update_soft_taints(node)
         self._remove_startup_taints(node)
+
+    def object_changed(self, resource: str, old: Object | None, new: Object | None) -> None:
+        """Also warn of a DeviceClass that names an extended resource, and of the ResourceClaim for a Pod's extended resources."""
+        super().object_changed(resource, old, new)
+        if new is not None and (value_at(new, "spec.extendedResourceName") or pod_uid_of(new)):
+            self.warn(DEVICES_WARNING)
+
+    def warn_of_devices(self, pod: Pod) -> None:
+        """Warn of any Pod that needs the devices of a DeviceClass."""
+        if pod.facts.features & DEVICES:
+            self.warn(CLAIMS_WARNING)
+        if any(name.startswith(CLASS_RESOURCE_PREFIX) for name in pod.facts.requests.real):
+            self.warn(DEVICES_WARNING)
 
     def _remove_startup_taints(self, node: Node) -> None:
         """Remove a ready node's startup taints, as its agents would. Nodes that this simulation launches never have any."""
@@ -229,7 +250,8 @@ class Karpenter(Autoscaler):
             if not offering.stock_out_count:  # it is not sold out
                 timeout_ns, timed_out = self._launch_timeout(offering, claim.catalogue.pool)
                 cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues, passed_over or {}))
-                node = self.fleet.launch(offering, template, cause, timeout_ns, timed_out)
+                self.update_template_slices()  # Karpenter does not count on them, but the driver publishes them all the same
+                node = self.fleet.launch(offering, replace(template, slices=offering.template.slices), cause, timeout_ns, timed_out)
                 self.view.columns.group_N[node.row] = claim.catalogue.index
                 return node
             self.fleet.failed(offering, "sold out")

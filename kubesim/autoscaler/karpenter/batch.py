@@ -30,7 +30,7 @@ from kubesim.autoscaler.karpenter.topology import Constraint, Topology
 from kubesim.autoscaler.karpenter.topology_groups import Flags
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.trial import Trial
-from kubesim.scheduler.state import Requirement, Taint
+from kubesim.scheduler.state import DEVICES, Requirement, Taint
 
 
 class Supply(NamedTuple):
@@ -119,6 +119,8 @@ class Batch:
 
     def _place_pod(self, pod: Pod, search: Search | None) -> bool:
         """Try each variant of a Pod on the nodes of ``search``, if given, and then on claims. Return whether one was placed."""
+        if pod.facts.features & DEVICES:  # upstream does not even try a Pod with ResourceClaims
+            return False
         for variant in self._relaxations.of(pod):
             attempt = self._make_attempt(pod, variant)
             if (search is not None and self._add_to_node(attempt, search)) or self._add_to_claim(attempt):

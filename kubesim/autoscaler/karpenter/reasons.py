@@ -22,6 +22,7 @@ from kubesim.autoscaler.karpenter.topology_groups import DomainGroup, Kind
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.trial import format_reason_counts
 from kubesim.report.units import format_count, number
+from kubesim.scheduler.state import DEVICES
 
 DOMAINS_SHOWN_MAX = 10
 
@@ -92,6 +93,8 @@ def why_passed_over(batch: Batch, claim: Claim) -> dict[str, str]:
 
 def why_failed(batch: Batch, pod: Pod) -> str:
     """Explain why each NodePool cannot launch a node for the Pod."""
+    if pod.facts.features & DEVICES:
+        return "pod has Dynamic Resource Allocation requirements that are not yet supported by Karpenter"
     attempt = batch.last_attempt(pod)
     reasons = (f'NodePool "{each.pool.name}": {_why_node_pool_fails(batch, each, attempt)}' for each in batch.supply.catalogues)
     return "; ".join(reasons) or "there is no valid NodePool"
