@@ -9,7 +9,7 @@ A ``DictEncoded`` is a dictionary-encoded column: its ``codes`` are indices into
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -22,6 +22,9 @@ from kubesim.observe.recorder import outcome
 from kubesim.results.attempts import STATES, SUSPENDED, TIMED_OUT, Attempts, State, Submitted
 from kubesim.results.columns import Column, DictEncoded, PodNames
 from kubesim.workload.traces.trace import COMPACT_LENGTH_MIN, NEVER, Trace, constant
+
+if TYPE_CHECKING:
+    from kubesim.results.devices import DeviceResults, Extra
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
@@ -39,7 +42,7 @@ _PHASE_IF_NEVER_READY = np.array([State.UNSCHEDULED if _PHASES[state] == "Runnin
 
 
 class Resizes(NamedTuple):
-    """In-place resizes: until ``time_ns_X``, the Pod with index ``pod_X`` requested ``extra_XR`` more than afterwards."""
+    """Changes of a Pod's requests or devices: until ``time_ns_X``, the Pod ``pod_X`` had ``extra_XR`` more than afterwards."""
 
     pod_X: Any
     time_ns_X: Any
@@ -89,9 +92,12 @@ def _reason_numbers(reasons: tuple[str, ...]) -> Any:
     return np.array([_REASON_NUMBERS.get(reason, OTHER_REASON) for reason in (*reasons, "")], np.uint8)
 
 
-def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, replay: Submitted | None) -> PodColumns:
+def from_records(
+    records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, replay: Submitted | None, devices: "DeviceResults | None"
+) -> PodColumns:
     """Return the columns for the Pods that a cluster's recorder saw. Each attempt of a ``replay`` gets its name in the trace."""
     pods = [outcome(record) for record in records]
+    pods, extras = (pods, []) if devices is None else devices.pods(records, pods)
     resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
     # Encode the run's nodes first, so that a node's code is its index in ``node_names``.
     nodes = DictEncoded.of([*node_names, *(pod.node or None for pod in pods)])
@@ -116,7 +122,7 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
         shared_gpu_A=np.array(shared_gpus, np.int64),
         amounts=dict(zip(resources, amount_AR.T)),
         trace_pod_A=np.array(trace_pods, np.int64),
-        resizes=_resizes(records, resources, start_ns),
+        resizes=_resizes(records, resources, start_ns, extras),
     )
 
 
@@ -130,9 +136,11 @@ def _times(times_ns: Iterable[int | None], start_ns: int) -> Any:
     return np.array([NEVER if time_ns is None else max(time_ns - start_ns, 0) for time_ns in times_ns], np.int64)
 
 
-def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: int) -> Resizes | None:
+def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: int, of_devices: Sequence["Extra"]) -> Resizes | None:
     """Return the resizes of all Pods, or None. ``record.resizes`` lists (time, the Pod before that resize)."""
-    pods, times_ns, extras = [], [], []
+    pods = [index for index, _, _ in of_devices]
+    times_ns = _times((time_ns for _, time_ns, _ in of_devices), start_ns).tolist()
+    extras = list(matrix([extra for _, _, extra in of_devices], resources))
     for index, record in enumerate(records):
         if not record.resizes:
             continue

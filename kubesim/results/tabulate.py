@@ -58,11 +58,16 @@ def tabulate(
     """Return the results of a cluster's run up to now."""
     recorder.resync(now_ns)
     start_ns = recorder.start_ns if replay is None else replay.origin_ns
-    recorded = {
-        name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()
-    }
+    devices = None
+    if recorder.devices is not None:
+        from kubesim.results.devices import DeviceResults
+
+        devices = DeviceResults(recorder.devices, recorder.nodes)
+        warnings = [*warnings, *devices.warnings]
+    by_node = recorder.nodes if devices is None else devices.nodes()
+    recorded = {name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in by_node.items()}
     nodes = recorded if scaling is None else scaling.states_for_billing(recorded, start_ns)
-    pods = from_records(recorder.records(), list(nodes), start_ns, replay)
+    pods = from_records(recorder.records(), list(nodes), start_ns, replay, devices)
     jobs = None if replay is None else (replay.trace, replay.times)
     versions = NodeVersions(nodes, () if scaling is None else scaling.launchable)
     tables = _Tables(lambda: pods, versions, now_ns - start_ns, partial(_faults_table, list(faults), start_ns), jobs)

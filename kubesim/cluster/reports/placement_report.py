@@ -9,11 +9,12 @@ An HTML report draws a *card* for each node instead: a box with a bar for each r
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from kubesim.api.meta import controller_of, deployment_name, key_of, labels_of, name_of, namespace_of, phase_of
 from kubesim.api.node_labels import zone_of
-from kubesim.api.resources import CPU, MEMORY, node_amounts, pod_requests
+from kubesim.api.resources import CPU, MEMORY, pod_requests
+from kubesim.observe.device_amounts import DeviceAmounts
 from kubesim.report import Section
 from kubesim.report.document import NodeCard
 from kubesim.report.units import format_amount, format_count, format_taint
@@ -28,15 +29,19 @@ NO_NODE = ""  # stands for the node's name of a Pod that has none
 
 
 class Placement:
-    """The Pods of each node. A finished Pod requests nothing, but still shows where it ran."""
+    """The Pods of each node. A finished Pod requests nothing, but still shows where it ran.
 
-    def __init__(self, nodes: Iterable[Object], pods: Iterable[Object]) -> None:
-        self._nodes = {name_of(node): node for node in nodes}
+    ``objects(resource)`` lists the cluster's objects of a resource.
+    """
+
+    def __init__(self, objects: Callable[[str], Iterable[Object]]) -> None:
+        self._nodes = {name_of(node): node for node in objects("nodes")}
+        self._devices = DeviceAmounts(objects)
         # By node name: the unfinished Pods, the sum of their requests, and the finished Pods.
         self._pods: dict[str, list[Object]] = {name: [] for name in (*self._nodes, NO_NODE)}
         self._requested: dict[str, Counter[str]] = {name: Counter() for name in self._pods}
         self._finished: dict[str, list[Object]] = {name: [] for name in self._pods}
-        for pod in pods:
+        for pod in objects("pods"):
             name = pod["spec"].get("nodeName", NO_NODE)
             if name not in self._pods:  # its node does not exist
                 continue
@@ -45,7 +50,7 @@ class Placement:
             else:
                 self._pods[name].append(pod)
                 requested = self._requested[name]
-                for resource, amount in pod_requests(pod["spec"]).items():
+                for resource, amount in self._devices.requests(pod, pod_requests(pod["spec"])).items():
                     requested[resource] += amount
         # CPU and memory are always shown, and any other resource if some Pod requests it.
         requested_anywhere = {resource for each in self._requested.values() for resource, amount in each.items() if amount > 0}
@@ -89,7 +94,7 @@ class Placement:
         return Section(heading, columns, rows, cards=cards)
 
     def _allocatable(self, name: str) -> dict[str, int]:
-        return node_amounts(self._nodes[name].get("status", {}).get("allocatable") or {})
+        return self._devices.allocatable(self._nodes[name])
 
     def _shares(self, name: str) -> list[float]:
         """Return the requested fraction of each shown resource on a node."""
