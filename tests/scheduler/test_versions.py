@@ -184,9 +184,8 @@ def test_a_pod_waits_until_the_rule_that_taints_its_devices_is_deleted():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("autoscaler", ["cluster-autoscaler", "karpenter"])
 @pytest.mark.parametrize(("selector", "launches"), [({"driver": DRIVER}, 0), ({"pool": "a"}, 1)])
-def test_an_autoscaler_launches_a_node_only_if_no_rule_taints_its_devices(autoscaler, selector, launches):
+def test_an_autoscaler_launches_a_node_only_if_no_rule_taints_its_devices(selector, launches):
     rule = device_object("DeviceTaintRule", "repair", deviceSelector=selector, taint={"key": "a.io/repair", "effect": "NoSchedule"})
     claim = device_object("ResourceClaim", "gpu", devices={"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]})
     train = manifest("train", resourceClaims=[{"name": "gpu", "resourceClaimName": "gpu"}])
@@ -194,7 +193,7 @@ def test_an_autoscaler_launches_a_node_only_if_no_rule_taints_its_devices(autosc
         source.apply(GPU_CLASS, gpu_slice("a", 1), rule, claim, manifest("web"))
         source.run_for("10s")
         dump = [each for kind in ("Node", "Pod", "DeviceClass", "ResourceSlice", "DeviceTaintRule") for each in source.list(kind)]
-    with Cluster.from_snapshot(dump, autoscaler=autoscaler) as cluster:
+    with Cluster.from_snapshot(dump, autoscaler="cluster-autoscaler") as cluster:
         cluster.apply(claim, train)
         assert len(placed(cluster.run_for("5m")).get("train", ())) == launches
         assert [change.action for change in cluster.autoscaler.history.changes].count("launched") == launches

@@ -173,7 +173,7 @@ class ClusterAutoscaler(Autoscaler):
     def warn_of_devices(self, pod: Pod) -> None:
         """Warn if no pool has devices, or if a pool has no node that could show them."""
         if pod.facts.features & DEVICES:
-            without = [each for each in self.cloud.offerings if not each.template.slices]
+            without = [each for each in self.cloud.offerings if not any(spec.get("devices") for spec in each.template.slices)]
             if len(without) == len(self.cloud.offerings) or not all(self.fleet.sizes[each.pool.name] for each in without):
                 self.warn(NO_SLICES, "pools")
 
