@@ -36,15 +36,18 @@ cluster.apply(json.loads(sys.argv[2]))
 print(cluster.run_until_converged().get("Deployment", "web")["status"]["availableReplicas"])
 """
 
+ENGINE_RESOURCES = {"ReplicaSet": "replicasets", "DeviceClass": "deviceclasses"}
+ENGINE_RESOURCES |= {"ResourceSlice": "resourceslices", "ResourceClaim": "resourceclaims"}
+
 
 def on_engine(nodes: list[Object], objects: list[Object], config: Object | None = None) -> Object:
-    """Place the Pods among ``objects`` with ``SchedulingEngine``. The other objects are their ReplicaSets."""
+    """Place the Pods among ``objects`` with ``SchedulingEngine``. The other objects are their ReplicaSets and devices."""
     engine = SchedulingEngine(config)
     for node in nodes:
         engine.add_node(node)
     for each in objects:
-        if each["kind"] == "ReplicaSet":
-            engine.set_object("replicasets", each)
+        if each["kind"] in ENGINE_RESOURCES:
+            engine.set_object(ENGINE_RESOURCES[each["kind"]], each)
     pods = [each for each in objects if each["kind"] == "Pod"]
     start = time.process_time()
     placed = sum(bool(decision.node_name) for decision in engine.schedule_all(pods))

@@ -16,6 +16,7 @@ import click
 from bench import shapes
 from bench.cluster.inputs import owned_applications
 from bench.cluster.runs import on_engine
+from bench.engine.device_claims import claiming_applications
 from bench.figures import cpu_seconds, figure, markdown
 from bench.peers.control_plane import PATHS, PODS, ControlPlane, missing_binaries
 from bench.shapes import Object
@@ -85,9 +86,10 @@ def table(results: dict[str, dict[str, float]]) -> str:
 @click.option("--binaries", type=click.Path(exists=True), metavar="DIR", help="Look here, before PATH, for the real control plane.")
 @click.option("--nodes", "node_count", type=click.IntRange(60), default=5000, show_default=True)
 @click.option("--applications", type=click.IntRange(1), default=500, show_default=True, help="Each is a ReplicaSet of 1 to 8 Pods.")
+@click.option("--claims", is_flag=True, help="Each Pod claims GPUs. kube-scheduler then runs only with its default share of the nodes.")
 @click.option("--seed", default=1, help="Seed of the inputs.")
 @click.option("--json", "as_json", is_flag=True, help="Print the figures as JSON.")
-def main(binaries: str | None, node_count: int, applications: int, seed: int, as_json: bool) -> None:
+def main(binaries: str | None, node_count: int, applications: int, claims: bool, seed: int, as_json: bool) -> None:
     """Place the Pods of small applications with kubesim and with kube-scheduler.
 
     Example: python -m bench real-scheduler --binaries k8s/bin
@@ -97,9 +99,9 @@ def main(binaries: str | None, node_count: int, applications: int, seed: int, as
     if missing := missing_binaries():
         raise click.UsageError(f"needs {', '.join(missing)} on PATH or in --binaries (bench/README.md)")
     nodes = shapes.nodes(node_count, Random(seed))
-    objects = owned_applications(applications, Random(seed))
+    objects = claiming_applications(nodes, applications, Random(seed)) if claims else owned_applications(applications, Random(seed))
     results = {OURS: simulated(nodes, objects)}
-    for name, percentage in PERCENTAGES.items():
+    for name in [DEFAULT_PEER] if claims else PERCENTAGES:
         click.echo(f"running {name}", err=True)
-        results[name] = real(nodes, objects, percentage)
+        results[name] = real(nodes, objects, PERCENTAGES[name])
     click.echo(json.dumps(results, indent=2) if as_json else table(results))

@@ -28,6 +28,7 @@ from bench.cluster.inputs import owned_applications
 from bench.cluster.workloads import WORKLOADS
 from bench.engine import (
     cancelling,
+    device_claims,
     episodes,
     failures,
     fair_share,
@@ -45,6 +46,7 @@ from bench.etcd import etcd_puts, job_queue, quorum, store
 from bench.figures import figure, markdown
 from bench.peers.control_plane import missing_binaries
 from bench.rounds import Seconds, alternate, median_round, ratio_text
+from bench.shapes import Object
 from kubesim.studies.replay.synthetic import generate_trace
 
 Row = list[str]
@@ -115,18 +117,26 @@ def scheduling_rows(scale: float) -> Iterator[Row]:
         yield alone(f"{workload}: {result['pods']:,} Pods on {result['nodes']:,} nodes, in {megabytes} MB", result["seconds"])
 
     nodes = shapes.nodes(round(5000 * scale), Random(SEED))
+    clocks = {"cpu_seconds": "CPU time", "algorithm_seconds": "wall time of its algorithm"}
     objects = owned_applications(round(500 * scale), Random(SEED))
+    yield from beside_real_scheduler("The scheduler alone: one Pod on 5,000 nodes", nodes, objects, clocks)
+    nodes = nodes[:500]
+    objects = device_claims.claiming_applications(nodes, round(60 * scale), Random(SEED))
+    yield from beside_real_scheduler("The scheduler alone: one Pod with a claim on 500 nodes", nodes, objects, {"cpu_seconds": "CPU time"})
+
+    for workload, with_plugin, loop, in_loop in plugins.measure(SHORT_ROUNDS):
+        yield compared(workload, with_plugin, loop, in_loop)
+
+
+def beside_real_scheduler(workload: str, nodes: list[Object], objects: list[Object], clocks: dict[str, str]) -> Iterator[Row]:
+    """Measure the engine and kube-scheduler, and yield a row for each of the latter's clocks."""
     peer = real_scheduler.DEFAULT_PEER
     in_kubesim = partial(real_scheduler.simulated, nodes, objects)
     in_peer = partial(real_scheduler.real, nodes, objects, real_scheduler.PERCENTAGES[peer])
     runs = alternate({"kubesim": in_kubesim, peer: in_peer}, ROUNDS)
     ours = [run["cpu_seconds"] for run in runs["kubesim"]]
-    for key, clock in (("cpu_seconds", "CPU time"), ("algorithm_seconds", "wall time of its algorithm")):
-        theirs = [run[key] for run in runs[peer]]
-        yield compared("The scheduler alone: one Pod on 5,000 nodes", ours, f"{peer}: {clock}", theirs)
-
-    for workload, with_plugin, loop, in_loop in plugins.measure(SHORT_ROUNDS):
-        yield compared(workload, with_plugin, loop, in_loop)
+    for key, clock in clocks.items():
+        yield compared(workload, ours, f"{peer}: {clock}", [run[key] for run in runs[peer]])
 
 
 def score_rows(scale: float) -> Iterator[Row]:

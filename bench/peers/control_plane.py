@@ -31,6 +31,9 @@ PATHS |= {"Node": "/api/v1/nodes", "Pod": PODS, "ReplicaSet": "/apis/apps/v1/nam
 PATHS["CustomResourceDefinition"] = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 PATHS["ValidatingAdmissionPolicy"] = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 PATHS["ValidatingAdmissionPolicyBinding"] = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings"
+PATHS["DeviceClass"] = "/apis/resource.k8s.io/v1/deviceclasses"
+PATHS["ResourceSlice"] = "/apis/resource.k8s.io/v1/resourceslices"
+PATHS["ResourceClaim"] = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
 RUNNING = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
 FIRST_POD_IP = IPv4Address("10.244.0.1")  # only written into objects
 
