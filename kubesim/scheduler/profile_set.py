@@ -28,6 +28,7 @@ from kubesim.scheduler.placement.plugin_work import work_by_plugin, work_of_scor
 from kubesim.scheduler.placement.routes import NO_PLUGINS, Routes
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.plugins.default_preemption import may_preempt
+from kubesim.scheduler.plugins.dynamic_resources import count_devices
 from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureStateCache
 from kubesim.scheduler.runtime.framework import Framework
@@ -73,6 +74,7 @@ class ProfileSet:
         """Create the profiles of a configuration."""
         self.availability = AvailabilityCache(engine.table, engine.nominator)
         self._create_frameworks(engine, config)
+        count_devices(engine.table, engine.objects)
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(engine.cache, engine.nominator, hooks)
         engine.table.logs_every_update = bool(self.user_parts.plugins)  # a custom plugin may read any field of a node
@@ -113,6 +115,7 @@ class ProfileSet:
         self.frameworks.clear()
         self.placers.clear()
         engine.objects.observers.clear()
+        engine.table.devices = None
         engine.nominator.listeners.clear()
         for name in ("availability", "assumptions", "nominations", "own_callbacks"):
             vars(self).pop(name, None)

@@ -101,3 +101,13 @@ def test_devices_serve_a_resource_that_earlier_pods_got_from_a_device_plugin():
     assert {engine.schedule(gpu_pod(f"early-{number}")).node_name for number in range(5)} == {"plugin"}
     serve_gpus(engine)
     assert [engine.schedule(gpu_pod(f"late-{number}")).node_name for number in range(5)] == ["n0"] * 4 + [""]
+
+
+@pytest.mark.parametrize("binds_to_node", [True, False])
+def test_a_device_that_binds_to_a_node_keeps_the_pods_of_its_claim_there(binds_to_node):
+    conditions = {"bindingConditions": ["Attached"], "bindingFailureConditions": ["Failed"]}
+    engine = engine_with(slice_of("", device("a", bindsToNode=binds_to_node, **conditions), allNodes=True), claim("c", request()))
+    first, second = (engine.schedule(user(name, "c")).node_name for name in "pq")
+    assert (first == second) == binds_to_node
+    (result,) = engine.get_object("resourceclaims", "default/c")["status"]["allocation"]["devices"]["results"]
+    assert result.items() >= conditions.items()

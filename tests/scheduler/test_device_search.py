@@ -6,9 +6,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.scheduler.plugins.devices import allocation as device_allocation
-from kubesim.scheduler.plugins.devices.allocation import Allocator, DevicesInUse
-from kubesim.scheduler.plugins.devices.slices import DeviceError, pools_of
+from kubesim.scheduler.plugins.devices import search as device_search
+from kubesim.scheduler.plugins.devices.layouts import Layout
+from kubesim.scheduler.plugins.devices.requests import Match, ParsedClaims
+from kubesim.scheduler.plugins.devices.search import Search
+from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, node_pools
+from kubesim.scheduler.plugins.devices.usage import Usage
 from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, claim, device, devices_of, engine_with, request, slice_of, user
 
 NUMA, FAST = f"{DRIVER}/numa", f'device.attributes["{DRIVER}"].fast'
@@ -22,34 +25,37 @@ def part(amount):
 EXTRAS = [{}, {}, {}, {}, {"taints": [{"key": "k", "effect": "NoSchedule"}]}, {"allowMultipleAllocations": True}, part(1), part(2)]
 DEVICES = st.tuples(st.sampled_from(["40Gi", "80Gi"]), st.sampled_from(["a100", "h100"]), st.integers(0, 1), st.sampled_from(EXTRAS))
 OPTIONS = [{}, {}, {"adminAccess": True}, {"capacity": {"requests": {"memory": "50Gi"}}}, {"tolerations": [{"operator": "Exists"}]}]
-REQUESTS = st.tuples(st.sampled_from([(), (), (FAST,)]), st.integers(1, 2), st.sampled_from(OPTIONS))
+OPTIONS += [{}, {"allocationMode": "All"}]
+FAILS_ON_SOME = f'device.attributes["{DRIVER}"].numa == 0 || device.attributes["{DRIVER}"].missing'
+REQUESTS = st.tuples(st.sampled_from([(), (), (), (FAST,), (FAST,), (FAILS_ON_SOME,)]), st.integers(1, 2), st.sampled_from(OPTIONS))
 CONSTRAINTS = st.sampled_from([[], [{"matchAttribute": NUMA}], [{"distinctAttribute": NUMA, "requests": ["r0"]}]])
 
 
 def outcome(pools, in_use, claims):
     try:
-        return Allocator(pools, DevicesInUse(in_use), {"gpu": CLASS}).allocate(claims)
+        chosen = Search(Match(ParsedClaims(claims, {"gpu": CLASS}.get), Layout(pools)), in_use).run()
     except DeviceError as error:
         return str(error)
+    return chosen and [(each.request.claim_index, each.request.name, each.position, each.share) for each in chosen]
 
 
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(
     st.lists(DEVICES, min_size=4, max_size=8),
-    st.lists(st.tuples(st.lists(REQUESTS, min_size=1, max_size=2), CONSTRAINTS), min_size=1, max_size=2),
+    st.lists(st.tuples(st.lists(REQUESTS, min_size=1, max_size=3), CONSTRAINTS), min_size=1, max_size=2),
     st.sets(st.integers(0, 7), max_size=2),
 )
-def test_skipping_equal_devices_changes_no_result(devices, wishes, used):
+def test_skipping_equal_devices_and_counting_first_change_no_result(devices, wishes, used):
     listed = [device(f"d{index}", *traits, **more) for index, (*traits, more) in enumerate(devices)]
-    pools = pools_of([slice_of("n1", *listed, sharedCounters=COUNTERS)], {}, "n1")
+    pools = node_pools([Pool([slice_of("n1", *listed, sharedCounters=COUNTERS)], ())], {}, "n1")
     claims = []
     for requests, constraints in wishes:
         bodies = [request(f"r{index}", *texts, count=count, **more) for index, (texts, count, more) in enumerate(requests)]
         claims.append(claim(f"c{len(claims)}", *bodies, constraints=constraints))
-    in_use = [f"{DRIVER}/n1/d{index}" for index in sorted(used)]
+    in_use = Usage(sum(1 << index for index in used if index < len(listed)))
     found = outcome(pools, in_use, claims)
-    with mock.patch.object(Allocator, "_signature", lambda self, device: device.id):
+    with mock.patch.object(Match, "alike", lambda self, position: 1 << position), mock.patch.object(Match, "demands", ()):
         assert found == outcome(pools, in_use, claims)
 
 
@@ -58,13 +64,22 @@ def test_skipping_equal_devices_changes_no_result(devices, wishes, used):
     [claim("c", request(count=21), constraints=[{"matchAttribute": NUMA}]), claim("c", request(count=16), request("s", FAST, count=16))],
 )
 def test_a_large_claim_that_just_does_not_fit_is_refused_in_few_tries(wish, monkeypatch):
-    monkeypatch.setattr(device_allocation, "TRIES_MAX", 2000)
+    monkeypatch.setattr(device_search, "TRIES_MAX", 2000)
     devices = [device(f"d{index}", model="h100" if index < 15 else "a100", numa=index // 20) for index in range(40)]
     assert "2 cannot allocate all claims" in engine_with(slice_of("n1", *devices), wish).schedule(user("p", "c")).message
 
 
+def test_more_requests_than_free_devices_are_refused_without_a_try(monkeypatch):
+    """Each device has its own NUMA node, so none is like another, and a search would try all permutations."""
+    monkeypatch.setattr(device_search, "TRIES_MAX", 0)
+    requests = [request(f"r{index}") for index in range(8)]
+    wish = claim("c", *requests, constraints=[{"matchAttribute": NUMA, "requests": [each["name"]]} for each in requests])
+    engine = engine_with(slice_of("n1", *(device(f"d{index}", numa=index) for index in range(7))), wish)
+    assert "2 cannot allocate all claims" in engine.schedule(user("p", "c")).message
+
+
 def test_a_search_that_is_too_long_rules_out_only_its_node(monkeypatch):
-    monkeypatch.setattr(device_allocation, "TRIES_MAX", 500)
+    monkeypatch.setattr(device_search, "TRIES_MAX", 500)
     devices = [device(f"d{index}", numa=index) for index in range(13)]
     engine = engine_with(slice_of("n1", *devices[1:]), claim("c", request(count=13), constraints=[{"distinctAttribute": NUMA}]))
     assert "1 timed out trying to allocate devices" in engine.schedule(user("p", "c")).message

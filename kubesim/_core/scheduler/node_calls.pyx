@@ -58,7 +58,8 @@ def allocatable_amount(NodeReader node not None, resource, /):
     if resource == "pods":
         return int(node._table.pod_count_max_N[node._row])
     cdef Py_ssize_t column = find_column(node, resource)
-    return node.amounts.allocatable_NR[node._row, column]
+    cdef int64_t allocatable = node.amounts.allocatable_NR[node._row, column]
+    return allocatable if allocatable else device_counts(node, column)[0]
 
 
 def free_amount(NodeReader node not None, resource, /):
@@ -67,7 +68,18 @@ def free_amount(NodeReader node not None, resource, /):
     if resource == "pods":
         return node.allocatable(resource) - len(node._table.pods[node._row])
     cdef Py_ssize_t column = find_column(node, resource)
-    return node.amounts.allocatable_NR[node._row, column] - node.amounts.used_NR[node._row, column]
+    cdef int64_t allocatable = node.amounts.allocatable_NR[node._row, column]
+    if not allocatable:
+        total, allocated = device_counts(node, column)
+        if total:
+            return total - allocated
+    return allocatable - node.amounts.used_NR[node._row, column]
+
+
+cdef inline tuple device_counts(NodeReader node, Py_ssize_t column):
+    """Return how many devices of a resource a node has, and how many of them are allocated."""
+    devices = node._table.devices
+    return (0, 0) if devices is None else devices.counts_at(node._table.columns[column], node._row)
 
 
 cdef inline Py_ssize_t find_column(NodeReader node, resource) except -1:

@@ -12,6 +12,7 @@ from kubesim._core.scheduler.kernels cimport Kernels, add_row, clear_rows, copy_
 from kubesim._core.scheduler.memory cimport allocate
 from kubesim._core.scheduler.placement cimport RING_SIZE, Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.reading cimport DEVICES
 from kubesim._core.scheduler.resources cimport ResourceScores
 from kubesim._core.scheduler.scan cimport Scan, Step
 from kubesim._core.scheduler.score_inputs cimport Amount, ScoreColumn, ScoreInputs
@@ -29,6 +30,7 @@ cdef class TableInputs(ScoreInputs):
 
     cdef Rows rows
     cdef GpuColumns gpus
+    cdef object devices           # the table's counts of the devices of DeviceClasses, or None
     cdef Py_ssize_t column_count  # that of the table
     cdef int64_t position         # the changes of ``rows`` that are in ``changed_B``, or were copied
     cdef bint has_synced_gpus     # since the last change
@@ -38,6 +40,7 @@ cdef class TableInputs(ScoreInputs):
         ScoreInputs.__init__(self, table, table.capacity, check_resource)
         self.rows = table.rows
         self.gpus = table.gpus
+        self.devices = table.devices
         self.column_count = self.rows.column_count
         self.position = self.rows.position
 
@@ -70,9 +73,15 @@ cdef class TableInputs(ScoreInputs):
     cdef double request(self, ScoreColumn column) except? -1:
         if column.index == PODS:
             return 1
+        cdef double claimed = 0
+        if self.devices is not None and self.pod.facts.features & DEVICES:
+            claimed = self.devices.claimed_count(self.pod, self.full_name(column))
         if column.index == GPUS:
-            return self.gpus.need(self.pod) / column.unit
-        return 0 if column.index == ABSENT else (<Demand> self.pod.facts.demand).amount_of(column.index)
+            return claimed + self.gpus.need(self.pod) / column.unit
+        return claimed if column.index == ABSENT else claimed + (<Demand> self.pod.facts.demand).amount_of(column.index)
+
+    cdef inline str full_name(self, ScoreColumn column):
+        return self.gpus.resource if column.index == GPUS else column.resource
 
     cdef int read_amount(self, ScoreColumn column, Py_ssize_t row, Amount *amount) except -1:
         cdef Rows rows = self.rows
@@ -86,6 +95,10 @@ cdef class TableInputs(ScoreInputs):
             # A share is a label, which no column of the table counts.
             for pod in (<dict> self.gpus.pods[row]).values():
                 amount.used += self.gpus.need(<PodInfo> pod)
+        if self.devices is not None and not amount.allocatable:
+            total, allocated = self.devices.counts_at(self.full_name(column), row)
+            if total:
+                amount[0] = Amount(<int64_t> column.unit * total, <int64_t> column.unit * allocated)
 
     cdef int read_gpus(self, Py_ssize_t row, double *free_G, Py_ssize_t count) except -1:
         cdef Py_ssize_t device
@@ -94,6 +107,10 @@ cdef class TableInputs(ScoreInputs):
             self.has_synced_gpus = True
         for device in range(count):
             free_G[device] = self.gpus.free_NG[row, device] if device < self.gpus.free_NG.shape[1] else 0
+        if self.devices is not None and (self.gpus.column < 0 or not self.rows.allocatable_NR[row, self.gpus.column]):
+            total, allocated = self.devices.counts_at(self.gpus.resource, row)
+            for device in range(allocated, min(total, count)):  # the allocated ones come first, as those of a device plugin mostly do
+                free_G[device] = WHOLE_GPU
 
 
 @cython.final
@@ -176,6 +193,7 @@ cdef int begin(ScoreStep step, PodInfo pod) except -1:
     if step.scorer is None or not step.inputs.has_layout_of_table():
         replace_scorer(step)
     step.inputs.pod = pod
+    step.inputs.devices = step.table.devices
     step.inputs.read_changes()
     step.scorer.begin()
 

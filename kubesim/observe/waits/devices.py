@@ -113,7 +113,7 @@ class DeviceCauses:
             current = current_slices(specs)
             self._pool_problems[f"{driver}/{pool}"] = _pool_problem(f"{driver}/{pool}", current)
             for spec in current:
-                found += [Device(driver, pool, obj["name"], obj, slice_=spec, matches={}) for obj in spec.get("devices") or ()]
+                found += [Device(driver, pool, obj["name"], obj, slice_=spec) for obj in spec.get("devices") or ()]
         rules = list(self._objects("devicetaintrules.resource.k8s.io"))
         return [with_rule_taints(device, rules) for device in found]
 

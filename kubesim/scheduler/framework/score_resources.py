@@ -25,9 +25,12 @@ def check_resource(table: NodeTable, resource: object) -> None:
     """
     if resource in ("gpu", PODS) or (isinstance(resource, str) and table.columns.find(resource) >= 0):
         return
+    classes = () if table.devices is None else table.devices.classes
+    if isinstance(resource, str) and resource in classes:
+        return
     if not isinstance(resource, str) or not is_resource_name(resource):
         raise UnknownResource(f"score reads the resource {resource!r}; expected cpu, memory, gpu, pods, or a name such as example.com/fpga")
-    for known in table.columns:
+    for known in (*table.columns, *classes):
         if _is_misspelling(resource, known):
             raise UnknownResource(f"score reads the resource {resource!r}, which no node or Pod has; did you mean {known}?")
 

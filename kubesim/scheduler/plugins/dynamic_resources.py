@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import cached_property, reduce
 from operator import or_
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 import numpy as np
 
@@ -56,6 +56,8 @@ from kubesim.scheduler.state import (
     Bools,
     DomainCache,
     Ints,
+    NodeTable,
+    Objects,
     PodInfo,
     RowsOrAll,
     claims_key,
@@ -73,6 +75,7 @@ if TYPE_CHECKING:
     from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
 
 RESERVATIONS_MAX = 256
+NO_SOLUTION, FAILED = -1, -2  # in place of the inventory's score: the claims do not fit, or the search raises an error
 ALLOCATED_ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3  # reason codes; FIRST_ERROR + i stands for ``ClaimState.errors[i]``
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
 SLICE_DELETE = ClusterEvent("resourceslices", "Delete")
@@ -135,8 +138,6 @@ class DynamicResources(Plugin):
 
     def unallocated_claims(self, pod: PodInfo) -> tuple[Object, ...] | None:
         """Return a Pod's claims if only their specs decide where it fits. Return None if one is allocated, unusable or causes an error."""
-        from kubesim.scheduler.plugins.devices.inventory import FAILED
-
         if self.objects.device_classes_for(pod.facts.requests.real):  # its claim depends on the node
             return None
         claims = self.usable_claims(pod)
@@ -146,7 +147,7 @@ class DynamicResources(Plugin):
 
     def usable_claims(self, pod: PodInfo) -> list[Object] | None:
         """Return a Pod's claims, or None if one is missing or cannot be allocated anywhere."""
-        claims = self._claims_of(pod)
+        claims = claims_of(pod, self.objects)
         if isinstance(claims, str) or any(not allocation_of(claim) and self._claim_problem(pod, claim) for claim in claims):
             return None
         return claims
@@ -158,7 +159,7 @@ class DynamicResources(Plugin):
         return reduce(or_, matches, np.full(self.table.row_count, terms is None))
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
-        claims_or_reason = self._claims_of(pod) if pod.facts.spec.get("resourceClaims") else ()
+        claims_or_reason = claims_of(pod, self.objects) if pod.facts.spec.get("resourceClaims") else ()
         return claims_or_reason if isinstance(claims_or_reason, str) else None
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
@@ -167,7 +168,7 @@ class DynamicResources(Plugin):
         if not self.concerns(pod):
             return SKIP
         self._failed_uids.discard(pod.uid)
-        claims = self._claims_of(pod)
+        claims = claims_of(pod, self.objects)
         if isinstance(claims, str):
             return Rejection(UNRESOLVABLE, (str(claims),))
         classes = self.objects.device_classes_for(pod.facts.requests.real)
@@ -180,28 +181,6 @@ class DynamicResources(Plugin):
             if problem:
                 return Rejection(UNRESOLVABLE, (problem,))
         return Prepared(ClaimState(pod, tuple(claims), classes))
-
-    def _claims_of(self, pod: PodInfo) -> list[Object] | str:
-        """The Pod's claims, or why one of them cannot be used."""
-        claims = []
-        statuses = {entry["name"]: entry for entry in (pod.obj.get("status") or {}).get("resourceClaimStatuses") or ()}
-        for entry in pod.facts.spec.get("resourceClaims") or ():
-            name, is_generated = entry.get("resourceClaimName"), False
-            if name is None:
-                if entry["name"] not in statuses:
-                    # ``UntilPodUpdate`` is a string that tells the queue that only a change of the Pod itself can help.
-                    return UntilPodUpdate(f'pod "{pod.key}": ResourceClaim not created yet')
-                name, is_generated = statuses[entry["name"]].get("resourceClaimName"), True
-                if name is None:
-                    continue  # the Pod needs none
-            claim = self.objects.get("resourceclaims", f"{pod.namespace}/{name}")
-            if claim is None or is_terminating(claim):
-                problem = "not found" if claim is None else "is being deleted"
-                return UntilObjectChange.of(f'resourceclaim "{name}" {problem}', "resourceclaims", pod.namespace, name)
-            if is_generated and not any(owner.get("uid") == pod.uid for owner in owner_references_of(claim)):
-                return f"ResourceClaim {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"
-            claims.append(claim)
-        return claims
 
     def _claim_problem(self, pod: PodInfo, claim: Object) -> str:
         """Return why the claim rules out every node, or ""."""
@@ -221,9 +200,7 @@ class DynamicResources(Plugin):
     @cached_property
     def inventory(self) -> DeviceInventory:
         """The cached device searches of all nodes."""
-        from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
-
-        return DeviceInventory(self.table, self.objects)
+        return inventory_of(self.table, self.objects)
 
     def _claims_to_allocate(self, state: ClaimState, row: int) -> tuple[Object, ...]:
         """Return the unallocated claims, and a new one for the extended resources that no device plugin serves on a row."""
@@ -255,8 +232,6 @@ class DynamicResources(Plugin):
         return scores_K
 
     def filter(self, state: ClaimState, rows: RowsOrAll) -> Ints:
-        from kubesim.scheduler.plugins.devices.inventory import FAILED
-
         table, index = self.table, self.table.index(rows)
         # A negative score means that the claims cannot be allocated on that row; FAILED means that the search raised an error.
         scores_K = self._scores(state, index)
@@ -268,13 +243,11 @@ class DynamicResources(Plugin):
         codes_K[~is_node_K] = NO_DEVICES
         for position in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
             # Search again, to get the error message.
-            codes_K[position] = self._allocation_code(state, self.inventory.allocate, int(index[position]))
+            codes_K[position] = self._allocation_code(state, self.inventory.search_alone, int(index[position]))
         return codes_K
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         """Return the mask of the nodes without the devices as a step, or None if PreFilter rejects the Pod or a search fails."""
-        from kubesim.scheduler.plugins.devices.inventory import FAILED
-
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
             return () if isinstance(outcome, Skip) else None
@@ -288,7 +261,7 @@ class DynamicResources(Plugin):
             return NO_DEVICES
         if not self._can_use_allocated(state, row):
             return ALLOCATED_ELSEWHERE
-        return self._allocation_code(state, self._allocate_uncached, row)
+        return self._allocation_code(state, self.inventory.search_uncached, row)
 
     def _can_use_allocated(self, state: ClaimState, row: int) -> bool:
         """Return whether a row has a node that can use the devices which the Pod's claims have already."""
@@ -296,16 +269,7 @@ class DynamicResources(Plugin):
         is_selected = all(any(term_matches(term, labels, name) for term in terms) for terms in state.node_terms)
         return is_selected and self.table.nodes[row] is not None
 
-    def _allocate_uncached(self, claims: Sequence[Object], row: int) -> list[Object] | None:
-        from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
-        from kubesim.scheduler.plugins.devices.inventory import classes_of
-        from kubesim.scheduler.plugins.devices.slices import pools_of
-
-        rules = list(self.objects.all("devicetaintrules"))
-        pools = pools_of(self.objects.all("resourceslices"), self.table.labels[row], self.table.names[row] or "", rules)
-        return Allocator(pools, devices_in_use(self.objects.all("resourceclaims")), classes_of(self.objects)).allocate(claims)
-
-    def _allocation_code(self, state: ClaimState, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
+    def _allocation_code(self, state: ClaimState, allocate: Callable[[Sequence[Object], int], object], row: int) -> int:
         """Try ``allocate`` on a row and return the reason code. An allocation error is added to ``state.errors``."""
         from kubesim.scheduler.plugins.devices.slices import DeviceError, NodeFailure
 
@@ -334,22 +298,21 @@ class DynamicResources(Plugin):
         index = self.table.index(rows)
         if state is None or not state.unallocated:
             return np.zeros(len(index), np.int64)
-        return np.where(self.filter(state, rows) == 0, self._scores(state, index), 0)
+        return np.where(self.filter(state, rows) == 0, self._scores(state, index) + _allocated_score(state), 0)
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step] | None:
         """Return no step if all nodes would score 0, and otherwise None, so that ``score`` is called."""
-        claims = self._claims_of(pod)
+        claims = claims_of(pod, self.objects)
         if isinstance(claims, str):
             return ()
         return None if any(request.get("firstAvailable") for claim in claims for request in _requests_of(claim)) else ()
 
     def score_row(self, state: ClaimState | None, row: int) -> int:
-        from kubesim.scheduler.plugins.devices.inventory import allocation_score
+        from kubesim.scheduler.plugins.devices.search import score_of
 
         if state is None or not state.unallocated or self.filter_row(state, row):
             return 0
-        claims = self._claims_to_allocate(state, row)
-        return allocation_score(claims, self._allocate_uncached(claims, row) or ())
+        return score_of(self.inventory.search_uncached(self._claims_to_allocate(state, row), row) or []) + _allocated_score(state)
 
     # ---- PostFilter ----------------------------------------------------------------------------------------------------------
 
@@ -384,9 +347,10 @@ class DynamicResources(Plugin):
             return prepared if isinstance(prepared, Rejection) else None
         state: ClaimState = prepared.state
         to_allocate = self._claims_to_allocate(state, row)
-        if not self._can_use_allocated(state, row) or (to_allocate and self.inventory.scores(to_allocate)[row] < 0):
+        found = self.inventory.allocate(to_allocate, row) if self._can_use_allocated(state, row) else None
+        if found is None:
             return Rejection(ERROR, ("claim allocation not found for node",))
-        allocations = dict(zip(map(id, to_allocate), self.inventory.allocate(to_allocate, row) or ()))
+        allocations = dict(zip(map(id, to_allocate), found))
         pairs, assumed = [], []
         for claim in state.claims:
             allocation = allocations.get(id(claim))
@@ -457,12 +421,12 @@ class DynamicResources(Plugin):
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), self._claim_change_may_help),
             **dict.fromkeys((NODE_DELETE, SLICE_DELETE), lambda pod, old, new: pod.uid in self._failed_uids),
             CLAIM_DELETE: lambda pod, old, new: bool(allocation_of(old)),
-            POD_CLAIMS: lambda pod, old, new: not isinstance(self._claims_of(pod), str),
+            POD_CLAIMS: lambda pod, old, new: not isinstance(claims_of(pod, self.objects), str),
         }
 
     def _claim_change_may_help(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
         """Queueing hint: a claim released its devices, was allocated after this Pod's search failed, or belongs to this Pod and changed."""
-        found = self._claims_of(pod)
+        found = claims_of(pod, self.objects)
         if isinstance(found, str):
             return False
         if old is not None and allocation_of(old) and not allocation_of(new):
@@ -471,6 +435,56 @@ class DynamicResources(Plugin):
             return True  # the device that caused the error may be in use now, and the search skips such devices
         belongs_to_pod = any(claim["metadata"].get("uid") == new["metadata"].get("uid") for claim in found)
         return belongs_to_pod and (old is None or old.get("status") != new.get("status"))
+
+
+def count_devices(table: NodeTable, objects: Objects) -> None:
+    """Let a node table count devices as soon as there is a DeviceClass, since scores may read them for any Pod."""
+
+    def on_class(old: Object | None, new: Object | None) -> None:
+        inventory_of(table, objects)
+
+    objects.observers.setdefault("deviceclasses", []).append(on_class)
+    if objects.version("deviceclasses"):
+        inventory_of(table, objects)
+
+
+def inventory_of(table: NodeTable, objects: Objects) -> DeviceInventory:
+    """Return an engine's inventory. It is made on first use, so that a run without devices does not import it."""
+    if table.devices is None:
+        from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
+
+        table.devices = DeviceInventory(table, objects)
+        table.note_device_change(range(table.row_count), is_resized=True)
+    return cast("DeviceInventory", table.devices)
+
+
+def claims_of(pod: PodInfo, objects: Objects) -> list[Object] | str:
+    """Return a Pod's claims, or why one of them cannot be used."""
+    claims = []
+    statuses = {entry["name"]: entry for entry in (pod.obj.get("status") or {}).get("resourceClaimStatuses") or ()}
+    for entry in pod.facts.spec.get("resourceClaims") or ():
+        name, is_generated = entry.get("resourceClaimName"), False
+        if name is None:
+            if entry["name"] not in statuses:
+                # ``UntilPodUpdate`` is a string that tells the queue that only a change of the Pod itself can help.
+                return UntilPodUpdate(f'pod "{pod.key}": ResourceClaim not created yet')
+            name, is_generated = statuses[entry["name"]].get("resourceClaimName"), True
+            if name is None:
+                continue  # the Pod needs none
+        claim = objects.get("resourceclaims", f"{pod.namespace}/{name}")
+        if claim is None or is_terminating(claim):
+            problem = "not found" if claim is None else "is being deleted"
+            return UntilObjectChange.of(f'resourceclaim "{name}" {problem}', "resourceclaims", pod.namespace, name)
+        if is_generated and not any(owner.get("uid") == pod.uid for owner in owner_references_of(claim)):
+            return f"ResourceClaim {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"
+        claims.append(claim)
+    return claims
+
+
+def _allocated_score(state: ClaimState) -> int:
+    from kubesim.scheduler.plugins.devices.allocation import allocated_score
+
+    return sum(map(allocated_score, state.claims))
 
 
 def _requests_of(claim: Object) -> Sequence[Object]:

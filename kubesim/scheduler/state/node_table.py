@@ -12,9 +12,9 @@ Upstream: pkg/scheduler/framework/types.go (NodeInfo), backend/cache/cache.go.
 """
 
 import heapq
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -85,6 +85,19 @@ class _NodeArrays(NamedTuple):
         return self.allocatable_NR, self.used_NR, self.nonzero_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N
 
 
+class DeviceCounts(Protocol):
+    """The devices of DeviceClasses as resources. ``DeviceInventory`` (plugins/devices) implements and documents this."""
+
+    @property
+    def classes(self) -> Mapping[str, str]: ...
+
+    def counts(self, resource: str) -> tuple[Ints, Ints] | None: ...
+
+    def counts_at(self, resource: str, row: int) -> tuple[int, int]: ...
+
+    def claimed_count(self, pod: PodInfo, resource: str) -> int: ...
+
+
 class NodeTable:
     """The scheduler's nodes and their Pods. The public arrays are read-only views."""
 
@@ -121,6 +134,7 @@ class NodeTable:
         self.undo_log = UndoLog(self.rows)
         self.gpus = GpuColumns(self, GPU, share_of, devices_of)  # the free part of each GPU, for Pods that share GPUs
         self.reserved_gpus: dict[int, set[int]] | None = None  # by row: the only GPUs that a batch queue lets the next Pods have
+        self.devices: DeviceCounts | None = None  # set once there is a DeviceClass or a Pod with claims
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._free_rows: list[int] = []  # a heap
         # By the id of a ``status.allocatable``, which the nodes of a pool share: that object, its amounts by column and its Pod limit.
@@ -186,6 +200,17 @@ class NodeTable:
     def zeros(self, rows: RowsOrAll, dtype: type = np.int64) -> NDArray[Any]:
         """Return a new array with a zero for each of ``rows``."""
         return np.zeros(len(self.index(rows)), dtype)
+
+    def amounts(self, resource: str, rows: RowsOrAll = None) -> tuple[Ints, Ints]:
+        """Return the allocatable and the used amount of a resource. On a node that has none, the devices of its DeviceClass count."""
+        column = self.column(resource)
+        allocatable, used = self.take(self.allocatable_NR[:, column], rows), self.take(self.used_NR[:, column], rows)
+        counts = None if self.devices is None else self.devices.counts(self.columns[column])
+        if counts is None:
+            return allocatable, used
+        total, allocated = (self.take(each, rows) for each in counts)
+        has_devices = (allocatable == 0) & (total != 0)
+        return np.where(has_devices, total, allocatable), np.where(has_devices, allocated, used)
 
     def gpu_free(self, rows: RowsOrAll = None) -> Ints:
         """Return the free thousandths of each GPU of these K rows: (K, G), with 0 where a node has fewer than G GPUs."""
@@ -259,6 +284,13 @@ class NodeTable:
             self.rows.touch(row)
             self.node_log.append(row)
             self.node_epoch += 1
+
+    def note_device_change(self, rows: Iterable[int], is_resized: bool) -> None:
+        """Tell the caches that devices of some rows were allocated or released, or with ``is_resized`` that they came or went."""
+        self.node_epoch += is_resized
+        for row in rows:
+            self.rows.touch(row)
+            (self.node_log if is_resized else self.pod_log).append(row)
 
     def _restore_node(self, row: int, name: str, old: Object | None) -> None:
         """Clear a row that was written in part, and give it its former node."""

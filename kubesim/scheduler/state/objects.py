@@ -8,6 +8,8 @@ plugin can *assume* a change to an object before it has written that change to t
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Any
 
+import orjson
+
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels, from_object
@@ -39,9 +41,9 @@ NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 Observer = Callable[[Object | None, Object | None], None]  # called with (old, new)
 
 
-def claims_key(claims: Iterable[Object]) -> str:
+def claims_key(claims: Iterable[Object]) -> bytes:
     """Return a key that is equal for claims that ask for the same devices."""
-    return repr([(claim.get("spec") or {}).get("devices") for claim in claims])
+    return orjson.dumps([(claim.get("spec") or {}).get("devices") for claim in claims], default=repr)
 
 
 class Objects:

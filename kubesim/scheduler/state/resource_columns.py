@@ -1,7 +1,8 @@
 """The resources that NodeResourcesFit and NodeResourcesBalancedAllocation score for one Pod, and their usage on each node.
 
 The node table has one row per node and one column per resource. *Real* requests are those in the spec. *Nonzero* requests (upstream's
-NonZeroRequested) add a default for containers without a cpu or memory request.
+NonZeroRequested) add a default for containers without a cpu or memory request. On a node without an extended resource, the devices of its
+DeviceClass stand in for it.
 
 In the table's arrays, the suffix ``_NR`` means the shape (nodes, resources), and ``_N2`` the shape (nodes, 2) for cpu and memory.
 
@@ -73,8 +74,10 @@ def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, 
     found = []
     for column, request, weight, nonzero_column in zip(*scored):
         used_N = table.used_NR[:, column] if nonzero_column == USE_REAL_REQUESTS else table.nonzero_used_N2[:, nonzero_column]
-        used = table.take(used_N, rows)
-        found.append((used + (request if with_request else 0), table.take(table.allocatable_NR[:, column], rows), weight))
+        allocatable, used = table.take(table.allocatable_NR[:, column], rows), table.take(used_N, rows)
+        if table.devices is not None and table.columns[column] in table.devices.classes:
+            allocatable, used = table.amounts(table.columns[column], rows)
+        found.append((used + (request if with_request else 0), allocatable, weight))
     return found
 
 
@@ -84,6 +87,8 @@ def usage_of_row(scored: ResourceColumns, table: "NodeTable", row: int, with_req
     for column, request, weight, nonzero_column in zip(*scored):
         allocatable = int(table.allocatable_NR[row, column])
         used = int(table.used_NR[row, column] if nonzero_column == USE_REAL_REQUESTS else table.nonzero_used_N2[row, nonzero_column])
+        if not allocatable and table.devices is not None:
+            allocatable, used = table.devices.counts_at(table.columns[column], row)
         if allocatable:
             found.append((used + (request if with_request else 0), allocatable, weight))
     return found

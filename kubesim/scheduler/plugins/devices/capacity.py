@@ -8,10 +8,11 @@ Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating (con
 
 import hashlib
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.scheduler.plugins.devices.slices import Device, allocation_results
+from kubesim.scheduler.plugins.devices.slices import Device
 from kubesim.types import ReadOnlyObject
 
 Amounts = dict[str, int]  # capacity -> nanos
@@ -26,8 +27,6 @@ def consumed(device: Device, request: ReadOnlyObject) -> Amounts | None:
     """Return how much of each capacity a request consumes, or None if the device lacks or does not allow what it requests."""
     capacities = device.obj.get("capacity") or {}
     requested = (request.get("capacity") or {}).get("requests") or {}
-    if not requested and not is_shared(device):  # the claim gets the whole device, so nothing is counted
-        return {}
     if any(name not in capacities for name in requested):
         return None
     amounts: Amounts = {}
@@ -42,22 +41,17 @@ def consumed(device: Device, request: ReadOnlyObject) -> Amounts | None:
 
 def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
     """Return whether a device has these amounts left, after subtracting the shares that are already ``taken``."""
-    left = {name: _nanos(capacity["value"]) - amounts[name] for name, capacity in (device.obj.get("capacity") or {}).items()}
+    capacities = device.obj.get("capacity") or {}
+    left = {name: _nanos(capacities[name]["value"]) - amount for name, amount in amounts.items()}
     for other in taken:
-        for name, amount in other.items():
-            left[name] = left.get(name, 0) - amount
-    return all(amount >= 0 for amount in left.values())
+        for name in left:
+            left[name] -= other.get(name, 0)
+    return min(left.values(), default=0) >= 0
 
 
-def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
-    """Return, by device id, the amounts that each claim sharing the device consumes."""
-    shares_by_device: dict[str, list[Amounts]] = {}
-    for claim in claims:
-        for result in allocation_results(claim):
-            if result.get("shareID") and not result.get("adminAccess"):
-                amounts = {name: _nanos(text) for name, text in (result.get("consumedCapacity") or {}).items()}
-                shares_by_device.setdefault(f"{result['driver']}/{result['pool']}/{result['device']}", []).append(amounts)
-    return shares_by_device
+def share_of(result: ReadOnlyObject) -> Amounts:
+    """Return what one result of an allocation consumes of its device."""
+    return {name: _nanos(text) for name, text in (result.get("consumedCapacity") or {}).items()}
 
 
 def as_quantities(device: Device, amounts: Amounts) -> dict[str, str]:
@@ -71,7 +65,9 @@ def share_id(claim: ReadOnlyObject, request: str, device: Device) -> str:
 
     Upstream's is random. This one is a hash, so it does not depend on the order in which nodes are tried.
     """
-    text = hashlib.sha256(f"{claim['metadata'].get('uid')}/{request}/{device.id}".encode()).hexdigest()
+    metadata = claim["metadata"]
+    owner = metadata.get("uid") or f"{metadata.get('namespace')}/{metadata['name']}"  # a claim for extended resources has no uid yet
+    text = hashlib.sha256(f"{owner}/{request}/{device.id}".encode()).hexdigest()
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-8{text[17:20]}-{text[20:32]}"
 
 
@@ -79,6 +75,7 @@ def _parse(value: Any) -> quantity.Quantity:
     return quantity.parse(quantity.as_text(value))
 
 
+@lru_cache(maxsize=1024)
 def _nanos(value: Any) -> int:
     return _parse(value).nanos
 

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from kubesim.api.meta import name_of
 from kubesim.scheduler.plugins.devices.capacity import is_shared
-from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, allocation_results, current_slices, matches_selectors
+from kubesim.scheduler.plugins.devices.selectors import matches_selectors
+from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, allocation_results, current_slices
 from kubesim.scheduler.state.extended_resources import CLASS_RESOURCE_PREFIX, classes_by_resource
 from kubesim.types import Object, ReadOnlyObject
 

@@ -1,20 +1,19 @@
-"""Read the devices that DRA drivers publish in ResourceSlices: the pools available to a node, CEL device selectors, and device taints.
+"""Read the devices that DRA drivers publish in ResourceSlices: pools, the nodes that can use them, and device taints.
 
-Upstream: k8s.io/dynamic-resource-allocation/{structured/internal/*/pools_*.go,cel/compile.go}.
+A device's *position* is its index among those of its pool. A set of devices is an integer with a bit for each position.
+
+Upstream: k8s.io/dynamic-resource-allocation/structured/internal/*/pools_*.go.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from functools import lru_cache
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple
 
-from kubesim.api import cel
-from kubesim.api.cel.values import Quantity
+from kubesim.api.meta import name_of
 from kubesim.api.tolerations import tolerates
 from kubesim.scheduler.state import compile_terms, term_matches
 from kubesim.types import Labels, Object, ReadOnlyObject
-
-NO_LABELS: Labels = {}
 
 
 class DeviceError(ValueError):
@@ -26,14 +25,13 @@ class NodeFailure(DeviceError):
 
 
 class Device(NamedTuple):
-    """One device. ``obj`` is its entry in ``slice_``, the spec of its ResourceSlice. ``matches`` caches results by CEL expression."""
+    """One device. ``obj`` is its entry in ``slice_``, the spec of its ResourceSlice."""
 
     driver: str
     pool: str
     name: str
     obj: ReadOnlyObject
     slice_: ReadOnlyObject
-    matches: dict[str, Any] | None = None
     rule_taints: tuple[ReadOnlyObject, ...] = ()  # from DeviceTaintRules
 
     @property
@@ -52,14 +50,73 @@ class Device(NamedTuple):
         return self.node_selection.get("nodeName") or ""
 
 
-class Pool(NamedTuple):
-    """A pool as seen from one node: the devices that the node can use, in order, and the specs of all slices of the newest generation."""
+class Pool:
+    """The newest generation of the ResourceSlices of one pool, in the order of their names. ``rules`` are the DeviceTaintRules."""
 
-    id: str
-    devices: tuple[Device, ...]
-    slices: tuple[ReadOnlyObject, ...]
-    is_complete: bool  # all ``resourceSliceCount`` slices exist
-    is_valid: bool  # its slices do not conflict
+    def __init__(self, slices: Iterable[Object], rules: Sequence[Object]) -> None:
+        self.slices = current_slices([each["spec"] for each in sorted(slices, key=name_of)])
+        self.driver: str = self.slices[0]["driver"]
+        self.name: str = self.slices[0]["pool"]["name"]
+        self.id = f"{self.driver}/{self.name}"
+        self.is_complete = len(self.slices) == (self.slices[0]["pool"].get("resourceSliceCount") or 0)
+        self.objs = [obj for spec in self.slices for obj in spec.get("devices") or ()]
+        self.positions = {obj["name"]: position for position, obj in enumerate(self.objs)}
+        self.rules = rules
+
+    def device_at(self, position: int) -> Device:
+        """Return one device."""
+        obj = self.objs[position]
+        for spec in self.slices:
+            position -= len(spec.get("devices") or ())
+            if position < 0:
+                break
+        device = Device(self.driver, self.name, obj["name"], obj, spec)
+        return with_rule_taints(device, self.rules) if self.rules else device
+
+    @cached_property
+    def devices(self) -> list[Device]:
+        """All devices, by position."""
+        return list(map(self.device_at, range(len(self.objs))))
+
+    @cached_property
+    def with_binding_conditions(self) -> int:
+        """The set of the devices in whose slice any device has binding conditions."""
+        lists = [spec.get("devices") or () for spec in self.slices]
+        has_conditions = [any(obj.get("bindingConditions") for obj in objs) for objs in lists]
+        return set_of(flag for flag, objs in zip(has_conditions, lists) for _ in objs) if any(has_conditions) else 0
+
+    def reached_from(self, labels: Labels, node_name: str) -> int | None:
+        """Return the set of the devices that a node can use, or None if no slice is meant for that node."""
+        reached, start, is_meant = 0, 0, False
+        for spec in self.slices:
+            objs = spec.get("devices") or ()
+            if spec.get("perDeviceNodeSelection"):
+                reached |= set_of(node_matches(obj, labels, node_name) for obj in objs) << start
+            elif node_matches(spec, labels, node_name):
+                reached |= ((1 << len(objs)) - 1) << start
+                is_meant = True
+            start += len(objs)
+        return reached if reached or is_meant else None
+
+
+class NodePool(NamedTuple):
+    """A pool, and the set of its devices that one node can use."""
+
+    pool: Pool
+    reached: int
+
+
+def set_of(flags: Iterable[object]) -> int:
+    """Return the set of the positions whose flag is true."""
+    return sum([1 << position for position, flag in enumerate(flags) if flag])
+
+
+def positions_in(devices: int) -> Iterator[int]:
+    """Yield the positions of a set in ascending order."""
+    while devices:
+        lowest = devices & -devices
+        yield lowest.bit_length() - 1
+        devices ^= lowest
 
 
 def node_matches(selection: ReadOnlyObject, labels: Labels, name: str) -> bool:
@@ -72,25 +129,17 @@ def node_matches(selection: ReadOnlyObject, labels: Labels, name: str) -> bool:
     return terms is not None and any(term_matches(term, labels, name) for term in terms)
 
 
-def pools_of(slices: Iterable[Object], labels: Labels, node_name: str, rules: Sequence[Object] = ()) -> list[Pool]:
-    """Return the pools that have devices for the node with these labels and this name. Slices of outdated generations are ignored.
+def node_pools(pools: Iterable[Pool], labels: Labels, node_name: str) -> tuple[NodePool, ...]:
+    """Return the pools of a node in the order of a search: by driver and name, except that pools with binding conditions come last."""
+    found = [NodePool(pool, reached) for pool in pools if (reached := pool.reached_from(labels, node_name)) is not None]
+    if len(found) > 1:
+        found.sort(key=lambda each: (bool(each.pool.with_binding_conditions & each.reached), each.pool.driver, each.pool.name))
+    return tuple(found)
 
-    The pools are sorted by driver and name, except that pools with binding conditions come last. ``rules`` are the DeviceTaintRules.
-    """
-    by_pool: dict[tuple[str, str], list[ReadOnlyObject]] = {}
-    for obj in sorted(slices, key=lambda each: each["metadata"]["name"]):
-        spec = obj["spec"]
-        by_pool.setdefault((spec["driver"], spec["pool"]["name"]), []).append(spec)
-    pools = []
-    for (driver, pool_name), specs in sorted(by_pool.items(), key=lambda item: item[0]):
-        current = current_slices(specs)
-        for_node = [spec for spec in current if _slice_serves_node(spec, labels, node_name)]
-        devices = [Device(driver, pool_name, obj["name"], obj, spec, {}) for spec in for_node for obj in spec.get("devices") or ()]
-        devices = [with_rule_taints(device, rules) for device in devices if _device_serves_node(device, labels, node_name)]
-        if devices:
-            is_complete = len(current) == (current[0]["pool"].get("resourceSliceCount") or 0)
-            pools.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_conflict(current)))
-    return sorted(pools, key=lambda pool: any(device.obj.get("bindingConditions") for device in pool.devices))
+
+def pool_id_of(resource_slice: ReadOnlyObject) -> str:
+    """Return ``driver/pool`` of a ResourceSlice."""
+    return f"{resource_slice['spec']['driver']}/{resource_slice['spec']['pool']['name']}"
 
 
 def current_slices(specs: Sequence[ReadOnlyObject]) -> list[ReadOnlyObject]:
@@ -114,98 +163,6 @@ def pool_conflict(specs: Sequence[ReadOnlyObject]) -> str:
             if name not in counters.get(used.get("counterSet"), ()):
                 return f'it has no counter "{name}" in a set "{used.get("counterSet")}"'
     return ""
-
-
-def _slice_serves_node(spec: ReadOnlyObject, labels: Labels, name: str) -> bool:
-    return bool(spec.get("perDeviceNodeSelection")) or node_matches(spec, labels, name)
-
-
-def _device_serves_node(device: Device, labels: Labels, name: str) -> bool:
-    return not device.slice_.get("perDeviceNodeSelection") or node_matches(device.obj, labels, name)
-
-
-# ---- selectors -------------------------------------------------------------------------------------------------------------------
-
-
-class _ByDomain(dict[str, Any]):
-    """Attributes or capacities by domain; a domain without any is an empty map."""
-
-    def __contains__(self, key: object) -> bool:
-        return isinstance(key, str)
-
-    def __missing__(self, key: str) -> dict[str, Any]:
-        return {}
-
-
-def attribute(device: Device, name: str) -> ReadOnlyObject | None:
-    """Return a device's attribute by its fully qualified name, or None. An attribute without a domain is in the driver's domain."""
-    attributes = device.obj.get("attributes") or {}
-    if name in attributes:
-        return attributes[name]
-    domain, _, short_name = name.partition("/")
-    return attributes.get(short_name) if short_name and domain == device.driver else None
-
-
-def _by_domain(values: ReadOnlyObject, driver: str) -> _ByDomain:
-    found = _ByDomain()
-    for name, value in values.items():
-        domain, slash, short_name = name.rpartition("/")
-        found.setdefault(domain if slash else driver, {})[short_name] = value
-    return found
-
-
-def _attribute_value(value: ReadOnlyObject) -> Any:
-    kind, found = next(iter(value.items()))
-    return _version(found) if kind == "version" else found
-
-
-@lru_cache(maxsize=256)
-def _version(text: str) -> Any:
-    from kubesim.api.cel.functions import FUNCTIONS
-
-    return FUNCTIONS["semver"](text)
-
-
-def cel_value_of(device: Device) -> dict[str, Any]:
-    """Return the value of the variable ``device`` in a CEL selector."""
-    attributes = {name: _attribute_value(value) for name, value in (device.obj.get("attributes") or {}).items()}
-    capacity = {name: Quantity(str(value["value"])) for name, value in (device.obj.get("capacity") or {}).items()}
-    return {
-        "driver": device.driver,
-        "attributes": _by_domain(attributes, device.driver),
-        "capacity": _by_domain(capacity, device.driver),
-        "allowMultipleAllocations": bool(device.obj.get("allowMultipleAllocations")),
-    }
-
-
-@lru_cache(maxsize=1024)
-def _compiled(expression: str) -> "cel.Program":
-    return cel.compile_expression(expression, ("device",))
-
-
-def matches_selectors(device: Device, selectors: Iterable[ReadOnlyObject], owner: str) -> bool:
-    """Return whether a device satisfies all ``selectors``. Raises DeviceError.
-
-    ``owner`` names the source of the selectors in error messages, such as "claim default/c" or "class gpu".
-    """
-    cached_results = {} if device.matches is None else device.matches
-    for index, selector in enumerate(selectors):
-        expression = (selector.get("cel") or {}).get("expression")
-        if expression is None:
-            raise DeviceError(f"{owner}, selector #{index}: CEL expression empty (unsupported selector type?)")
-        try:
-            if expression not in cached_results:
-                cached_results[expression] = _compiled(expression).evaluate({"device": cel_value_of(device)})
-            result = cached_results[expression]
-        except cel.CompileError as error:
-            raise DeviceError(f"{owner}: selector #{index}: CEL compile error: compilation failed: {error}") from error
-        except cel.CelError as error:
-            raise DeviceError(f"{owner}: selector #{index} on device {device.id}: CEL runtime error: {error}") from error
-        if not isinstance(result, bool):
-            raise DeviceError(f"{owner}: selector #{index}: CEL compile error: must evaluate to bool")
-        if not result:
-            return False
-    return True
 
 
 # ---- taints ----------------------------------------------------------------------------------------------------------------------

@@ -1,0 +1,146 @@
+"""A node's *layout*: its devices as a search sees them, without their names and without the attributes that no claim reads.
+
+Real drivers give each device a uuid, so no two nodes publish the same. But a fleet has few layouts, and nodes with one layout and one
+usage give equal searches. The positions of a layout run through all pools of the node, and a set of devices has a bit for each.
+"""
+
+from collections.abc import Hashable, Iterable, Sequence
+from functools import cached_property
+from typing import Any
+
+from kubesim.api import quantity
+from kubesim.scheduler.plugins.devices.capacity import is_shared
+from kubesim.scheduler.plugins.devices.selectors import ALL_ATTRIBUTES, as_key, attribute
+from kubesim.scheduler.plugins.devices.slices import NodePool, Pool, pool_conflict, positions_in, set_of
+
+SEARCHED_FIELDS = ("capacity", "allowMultipleAllocations", "taints", "consumesCounters")  # of a device, beside its attributes
+NO_VALUE = as_key(None)
+
+
+class Layout:
+    """The devices of one node, which stands for all nodes that look like it.
+
+    Attributes:
+        reached: The set of the devices that the node can use.
+        usable: Those of them whose pool is complete and valid.
+        shared: Those that several claims may share by capacity.
+        partitions: Those that consume *counters* of their pool, such as the memory of a GPU.
+    """
+
+    def __init__(self, pools: Sequence[NodePool]) -> None:
+        self.pools = [each.pool for each in pools]
+        self.invalid_pools = [pool for pool in self.pools if pool.is_complete and pool_conflict(pool.slices)]
+        self.devices = [device for pool in self.pools for device in pool.devices]
+        self.reached = self.usable = start = 0
+        for pool, reached in pools:
+            self.reached |= reached << start
+            if pool.is_complete and pool not in self.invalid_pools:
+                self.usable |= reached << start
+            start += len(pool.objs)
+        self.shared = set_of(map(is_shared, self.devices))
+        self.partitions = set_of(device.obj.get("consumesCounters") for device in self.devices)
+        self._groups: dict[str, tuple[int, list[int]]] = {}
+
+    def groups_by(self, name: str) -> tuple[int, list[int]]:
+        """Return the set of the devices that have an attribute, and for each device the set of those with the same value of it."""
+        if name not in self._groups:
+            values = [value for pool in self.pools for value in _values_in(pool, name)]
+            sets = dict.fromkeys([NO_VALUE, *values], 0)
+            for position, value in enumerate(values):
+                sets[value] |= 1 << position
+            self._groups[name] = ~sets[NO_VALUE], [sets[value] for value in values]
+        return self._groups[name]
+
+    @cached_property
+    def counters(self) -> "Counters":
+        """The counters of the usable pools."""
+        return Counters(self)
+
+
+class Counters:
+    """The ``sharedCounters`` of a layout, and what each partition consumes of them, in thousandths.
+
+    Attributes:
+        needs: By the position of a partition: the index of its pool, and (index in the pool, amount) of each counter that it consumes.
+    """
+
+    def __init__(self, layout: Layout) -> None:
+        self.needs: dict[int, tuple[int, list[tuple[int, int]]]] = {}
+        self._totals: list[list[int]] = []
+        self._partitions = start = 0
+        for pool in layout.pools:
+            if pool.is_complete and pool not in layout.invalid_pools:
+                totals = _amounts((each for spec in pool.slices for each in spec.get("sharedCounters") or ()), "name")
+                indexes = {key: index for index, key in enumerate(totals)}
+                for position, obj in enumerate(pool.objs, start):
+                    needs = _amounts(obj.get("consumesCounters") or (), "counterSet")
+                    self.needs[position] = len(self._totals), [(indexes[key], amount) for key, amount in needs.items()]
+                    self._partitions |= bool(needs) << position
+                self._totals.append(list(totals.values()))
+            start += len(pool.objs)
+
+    def left_by(self, allocated: int) -> list[list[int]]:
+        """Return what remains of each counter of each pool if a set of devices is allocated."""
+        left = [totals.copy() for totals in self._totals]
+        for position in positions_in(allocated & self._partitions):
+            pool_index, needs = self.needs[position]
+            for index, amount in needs:
+                left[pool_index][index] -= amount
+        return left
+
+
+def _amounts(sets: Iterable[Any], name_field: str) -> dict[tuple[str, str], int]:
+    """Return the amounts by counter set and counter. ``name_field`` is the field that names each set."""
+    return {
+        (each[name_field], name): quantity.milli_value(str(counter["value"]))
+        for each in sets
+        for name, counter in (each.get("counters") or {}).items()
+    }
+
+
+class Layouts:
+    """Finds the layout of a node, by what the claims so far read of devices."""
+
+    def __init__(self) -> None:
+        self._selected: dict[str, None] = {}  # the keys of ``attributes`` that selectors read
+        self._constrained: dict[str, None] = {}  # the attributes of constraints
+        self.clear()
+
+    def clear(self) -> None:
+        """Forget all layouts."""
+        self._shapes: dict[bytes, bytes] = {}  # equal ones are kept once
+        self._described: dict[Pool, tuple[bytes, list[bytes]]] = {}
+        self._layouts: dict[Hashable, Layout] = {}
+
+    def note_reads(self, selected: Iterable[str], constrained: Iterable[str]) -> bool:
+        """Add what some claims read. Return whether any of it is new, so that the layouts found so far are too coarse."""
+        count = len(self._selected) + len(self._constrained)
+        self._selected |= dict.fromkeys(selected)
+        self._constrained |= dict.fromkeys(constrained)
+        return count != len(self._selected) + len(self._constrained)
+
+    def of(self, pools: Sequence[NodePool]) -> Layout:
+        """Return the layout of a node's pools."""
+        key: list[Hashable] = []
+        numbers = {NO_VALUE: 0}  # a constraint sees only which values are equal, so they are numbered by their first appearance
+        for pool, reached in pools:
+            if pool not in self._described:
+                self._described[pool] = self._shape_of(pool), [value for name in self._constrained for value in _values_in(pool, name)]
+            shape, values = self._described[pool]
+            key += (shape, reached, *[numbers.setdefault(value, len(numbers)) for value in values])
+        return self._layouts.get(tuple(key)) or self._layouts.setdefault(tuple(key), Layout(pools))
+
+    def _shape_of(self, pool: Pool) -> bytes:
+        """Return all that a search reads of a pool, except for the attributes of constraints."""
+        attributes = [obj.get("attributes") or {} for obj in pool.objs]
+        selected = attributes if ALL_ATTRIBUTES in self._selected else [[each.get(key) for each in attributes] for key in self._selected]
+        fields = [[obj.get(field) for obj in pool.objs] for field in SEARCHED_FIELDS]
+        counters = [spec.get("sharedCounters") for spec in pool.slices]
+        rule_taints = [device.rule_taints for device in pool.devices] if pool.rules else None
+        has_repeated_name = len(pool.positions) < len(pool.objs)
+        shape = as_key((pool.driver, pool.is_complete, has_repeated_name, selected, fields, counters, rule_taints))
+        return self._shapes.setdefault(shape, shape)
+
+
+def _values_in(pool: Pool, name: str) -> list[bytes]:
+    return [as_key(attribute(obj, pool.driver, name)) for obj in pool.objs]
