@@ -1,12 +1,19 @@
-"""Checks that a user's callback is a plain function, and not a generator function or an async function.
+"""Inspect a user's callback: read its signature, and check that it is a plain function.
 
-Calling one of those only creates a generator or a coroutine, so the body of the callback would silently never run. In both checks, ``what``
-names the callback in the error message.
+Calling a generator function or an async function only creates a generator or a coroutine, so the body of the callback would silently never
+run. In both checks, ``what`` names the callback in the error message.
 """
 
 import inspect
+from annotationlib import Format
+from collections.abc import Callable
 
 ADVICE = "expected a plain function. To wait in virtual time, use spawn()"
+
+
+def signature_of(function: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of a user's function. Its annotations may name what only a type checker imports."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def check_sync_function(what: str, function: object) -> None:

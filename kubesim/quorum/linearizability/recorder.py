@@ -7,6 +7,7 @@ from copy import deepcopy
 from itertools import count
 from typing import NoReturn, TypeVar, cast
 
+from kubesim._base.callables import signature_of
 from kubesim.quorum.linearizability.calls import Call, Calls
 from kubesim.quorum.linearizability.model import Invocation, Model
 from kubesim.quorum.linearizability.search import first_failure
@@ -90,7 +91,7 @@ class Recorder:
             raise TypeError(f"the model {type(self._prototype).__name__} has no plain method {invocation.name!r}")
         if inspect.ismethod(method):
             try:
-                inspect.signature(method).bind(*invocation.arguments, **invocation.keywords)
+                signature_of(method).bind(*invocation.arguments, **invocation.keywords)
             except TypeError as error:
                 raise TypeError(f"{invocation} does not fit the model's method: {error}") from None
 

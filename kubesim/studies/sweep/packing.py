@@ -13,6 +13,7 @@ import os
 import pickle
 import sys
 import zlib
+from annotationlib import Format, ForwardRef, get_annotations
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, lru_cache
 from pathlib import Path
@@ -31,7 +32,10 @@ Packed = tuple[Part, tuple[Part, ...], tuple[tuple[str, Any], ...]]
 PART_BYTES_MIN = 65_536  # anything smaller goes with each task; shrinks to 1
 _PICKLE_PROTOCOL = 4  # the protocol in which fingerprints take objects apart
 # The attributes that Python adds to a class, which a fingerprint ignores.
-_CLASS_BOOKKEEPING = ("__module__", "__doc__", "__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl")
+_CLASS_BOOKKEEPING = (
+    "__module__", "__doc__", "__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl",
+    "__annotate_func__", "__annotations_cache__", "__classdictcell__",  # the first and the last hold the class's whole namespace
+)  # fmt: skip
 known_constants: dict[str, Any] = {}  # by token: those of this process's own study, or else of the last value that it has received
 
 
@@ -57,7 +61,24 @@ class _Pickler(cloudpickle.Pickler):
             if is_constant_column:
                 return np.broadcast_to, (obj[:1].copy(), obj.shape)
             return np.ascontiguousarray(obj).__reduce_ex__(self.proto)
-        return super().reducer_override(obj)
+        if isinstance(obj, ForwardRef):  # as in a dataclass's fields. It holds all globals of its module
+            return ForwardRef, (obj.__forward_arg__,)
+        try:
+            return super().reducer_override(obj)
+        except Exception:
+            if type(obj) is not FunctionType or obj.__annotate__ is None:
+                raise
+            # cloudpickle evaluates annotations, but typed code may have some that only a type checker can evaluate.
+            return super().reducer_override(_with_text_annotations(obj))
+
+
+def _with_text_annotations(function: FunctionType) -> FunctionType:
+    """Return a copy of a function whose annotations are strings."""
+    copy = FunctionType(function.__code__, function.__globals__, closure=function.__closure__)
+    for name in ("__name__", "__qualname__", "__module__", "__doc__", "__dict__", "__defaults__", "__kwdefaults__"):
+        setattr(copy, name, getattr(function, name))
+    copy.__annotations__ = get_annotations(function, format=Format.STRING)
+    return copy
 
 
 class _TokenPickler(_Pickler):
@@ -209,6 +230,8 @@ def hashed_components(value: Any) -> Any:
             return ()
         case Mapping():
             return [*value, *value.values()]
+        case ForwardRef():
+            return (value.__forward_arg__,)
         case CodeType():
             return value.co_code, value.co_consts, value.co_names
         case ModuleType():

@@ -6,7 +6,6 @@ A run's ``Key`` is the index of its point (its combination of values) and its se
 worker calls. Its ``Outcome`` is a dict with either "values" or "error", and its ``Record`` is that dict with the point and the seed added.
 """
 
-import inspect
 import os
 import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
@@ -17,6 +16,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Any
 
+from kubesim._base.callables import signature_of
 from kubesim.report.progress import progress_display
 from kubesim.results import Table
 from kubesim.studies.sweep.cheap_runs import run_while_cheap
@@ -164,7 +164,7 @@ def _check_drawn(folder: Path, records: dict[Key, Record], hashes: dict[Key, Rec
 
 def _check_signature(function: Callable[..., Any], points: list[Point]) -> None:
     try:
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         for point in points:
             signature.bind(**point.arguments, seed=0)
     except TypeError as error:
