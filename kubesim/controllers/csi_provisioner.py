@@ -41,6 +41,7 @@ from kubesim.controllers.volume.topology import (
     drivers_shown_by,
     inferred_key,
     node_affinity,
+    refused_access,
     segments_per_volume,
     spreading_number,
 )
@@ -254,6 +255,8 @@ def _choose_segments(claim: Object, storage_class: Object, driver: StorageDriver
     if "provision" in driver.errors:
         raise CannotProvision("Internal", driver.errors["provision"])
     _check_source(claim, storage_class, view)
+    if access := refused_access(storage_class, claim):
+        raise CannotProvision("InvalidArgument", f"the driver does not support {access}")
     key = driver.topology_key
     count = segments_per_volume(storage_class)
     node = view.get("nodes", annotations_of(claim).get(SELECTED_NODE, ""))

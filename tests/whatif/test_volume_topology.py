@@ -244,3 +244,30 @@ def test_an_autoscaler_launches_a_node_in_the_zone_that_a_driver_label_names(aut
     cluster.run_for("10m")
     assert cluster.get("Pod", "db-0")["status"]["phase"] == "Running"
     assert [node["metadata"]["labels"][ZONE] for node in cluster.list("Node")] == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("storage_class", "access_mode", "volume_mode", "is_served"),
+    [
+        (disks(EBS), "ReadWriteMany", "Filesystem", False),
+        (disks(EBS, "Immediate"), "ReadWriteMany", "Filesystem", False),
+        (disks(EBS), "ReadWriteMany", "Block", True),
+        (disks(EBS), "ReadWriteOncePod", "Filesystem", True),
+        (disks(EBS, annotations={KEY: ""}), "ReadWriteMany", "Filesystem", True),
+        (disks("pd.csi.storage.gke.io"), "ReadWriteMany", "Filesystem", False),
+        (disks("pd.csi.storage.gke.io"), "ReadOnlyMany", "Filesystem", True),
+        (disks("disk.csi.azure.com"), "ReadOnlyMany", "Filesystem", False),
+        (disks("topolvm.io"), "ReadWriteMany", "Block", False),
+        (disks("rancher.io/local-path"), "ReadWriteMany", "Filesystem", True),
+        (disks("efs.csi.aws.com"), "ReadWriteMany", "Filesystem", True),
+    ],
+)
+def test_a_disk_driver_refuses_the_access_modes_that_it_lacks(storage_class, access_mode, volume_mode, is_served):
+    spec = {"storageClassName": "disks", "accessModes": [access_mode], "volumeMode": volume_mode}
+    spec["resources"] = {"requests": {"storage": "1Gi"}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "shared"}, "spec": spec}
+    cluster = Cluster(nodes=2)
+    cluster.apply(storage_class, claim, builders.pod("web", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "shared"}}]))
+    cluster.run_for("5m")
+    assert cluster.get("Pod", "web")["status"]["phase"] == ("Running" if is_served else "Pending")
+    assert any(f"does not support the access mode {access_mode}" in each.waits_for for each in cluster.waits()) != is_served

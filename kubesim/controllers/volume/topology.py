@@ -12,22 +12,31 @@ from zlib import crc32
 from kubesim.api.meta import annotations_of, key_of, name_of, with_field
 from kubesim.api.node_labels import HOSTNAME, ZONE, affinity_keys, is_zone_label
 from kubesim.api.reading.documents import value_at
-from kubesim.api.storage_driver import CREATED_HERE, most_specific_topology_key
+from kubesim.api.storage_driver import CREATED_HERE, TOPOLOGY_KEY, most_specific_topology_key
 from kubesim.api.volume_annotations import PROVISIONED_BY
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.volume import class_of
 from kubesim.types import Object
 
-ZONAL_DISKS = (
-    "ebs.csi.aws.com", "ebs.csi.eks.amazonaws.com", "kubernetes.io/aws-ebs", "pd.csi.storage.gke.io", "kubernetes.io/gce-pd",
-    "disk.csi.azure.com", "kubernetes.io/azure-disk",
-)  # fmt: skip
+AWS_DISKS = ("ebs.csi.aws.com", "ebs.csi.eks.amazonaws.com", "kubernetes.io/aws-ebs")
+GOOGLE_DISKS = ("pd.csi.storage.gke.io", "kubernetes.io/gce-pd")
+AZURE_DISKS = ("disk.csi.azure.com", "kubernetes.io/azure-disk")
+ZONAL_DISKS = (*AWS_DISKS, *GOOGLE_DISKS, *AZURE_DISKS)
 LOCAL_DISKS = ("topolvm.io", "openebs.io/local", "local.csi.openebs.io", "zfs.csi.openebs.io")
 DRIVER_ZONE_LABELS = ("topology.ebs.csi.aws.com/zone", "topology.gke.io/zone", "topology.disk.csi.azure.com/zone")
 # Each of these drivers has a label of its own, with the same segments. Nodes that are not from a dump have only the standard ones.
 WELL_KNOWN_KEYS = dict.fromkeys(ZONAL_DISKS, ZONE) | dict.fromkeys(LOCAL_DISKS, HOSTNAME)
 TWO_ZONE_PARAMETERS = frozenset(("regional-pd", "hyperdisk-balanced-high-availability"))  # Google's replicated disks
 ZONE_REDUNDANT_PARAMETERS = frozenset(("premium_zrs", "standardssd_zrs"))  # Azure's
+SHARED_MODES = ("ReadWriteMany", "ReadOnlyMany")
+# The access modes that a driver's CreateVolume refuses, by volume mode. Upstream: isValidCapability (EBS), validateVolumeCapability
+# (Google), IsValidVolumeCapabilities (Azure), CreateVolume (TopoLVM).
+REFUSED_MODES: dict[str, Mapping[str, Container[str]]] = {
+    **{name: {"Filesystem": SHARED_MODES, "Block": ("ReadOnlyMany",)} for name in AWS_DISKS},
+    **{name: {"Filesystem": ("ReadWriteMany",)} for name in GOOGLE_DISKS},
+    **{name: {"Filesystem": SHARED_MODES} for name in AZURE_DISKS},
+    "topolvm.io": {"Filesystem": SHARED_MODES, "Block": SHARED_MODES},
+}
 
 
 def well_known_key(storage_class: Object, access_modes: Iterable[str] = ()) -> str:
@@ -38,6 +47,16 @@ def well_known_key(storage_class: Object, access_modes: Iterable[str] = ()) -> s
             return ""
         return value_at(storage_class, "parameters.nodeAffinityKey") or HOSTNAME
     return WELL_KNOWN_KEYS.get(provisioner, "")
+
+
+def refused_access(storage_class: Object, claim: Object) -> str:
+    """Return the access that a claim asks for and a well-known provisioner refuses, as in "the access mode ... with ...", or ""."""
+    if annotations_of(storage_class).get(TOPOLOGY_KEY) == "":  # the user says that every node can use the volumes
+        return ""
+    volume_mode = claim["spec"].get("volumeMode", "Filesystem")
+    refused = REFUSED_MODES.get(storage_class["provisioner"], {}).get(volume_mode, ())
+    access_mode = next((each for each in claim["spec"].get("accessModes", ()) if each in refused), None)
+    return f"the access mode {access_mode} with the volume mode {volume_mode}" if access_mode else ""
 
 
 def segments_by_parameter(value: str) -> int | None:

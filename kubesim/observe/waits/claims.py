@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from kubesim.api.meta import annotations_of, key_of, phase_of
 from kubesim.api.volume_annotations import SELECTED_NODE
+from kubesim.controllers.volume.topology import refused_access
 from kubesim.observe.waits.obstacles import DIAGNOSES_MAX
 from kubesim.observe.waits.wait import Lister, Wait, name_of
 from kubesim.scheduler import pending
@@ -88,6 +89,8 @@ def _volume_of_class(claim: Object, classes: dict[str, Object], volumes: Iterabl
     provisioner = classes[class_name]["provisioner"]
     if provisioner == NO_PROVISIONER and (difference := _difference(claim, volumes)):
         return awaited + difference
+    if access := refused_access(classes[class_name], claim):
+        return f'{awaited}, but the provisioner "{provisioner}" does not support {access}'
     if _waits_for_scheduler(claim, classes, volumes):
         if bypassing_pod:
             return f"{awaited}: the Pod {key_of(bypassing_pod)} {BYPASSES_SCHEDULER}; {NODE_NAME_HINT}"
