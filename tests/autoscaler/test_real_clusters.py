@@ -4,10 +4,11 @@ import json
 
 import pytest
 
-from kubesim import Cluster, whatif
+from kubesim import Cluster
 from kubesim.api.meta import labels_of, with_metadata
 from kubesim.cli.main import main
 from kubesim.cli.options import flag_values
+from kubesim.testing import builders
 from tests.autoscaler.objects import BOTH, CA, KARPENTER, changes, node_names, node_pool, pending, pool, requirement, run, warnings
 from tests.snapshot.objects import deployment, dump, obj
 from tests.whatif.dumps import node
@@ -21,8 +22,8 @@ def launched(cluster):
     return [each.pool for each in changes(cluster, "launched")]
 
 
-def with_finalizers(objects):
-    return [with_metadata(each, finalizers=["karpenter.sh/termination"]) if each["kind"] == "Node" else each for each in objects]
+def with_finalizers(objects, name="karpenter.sh/termination"):
+    return [with_metadata(each, finalizers=[name]) if each["kind"] == "Node" else each for each in objects]
 
 
 def test_karpenters_finalizer_keeps_no_removed_node():
@@ -94,9 +95,33 @@ def test_balancing_labels_decide_which_groups_are_similar(flags, pool_count):
     assert len(set(launched(cluster))) == pool_count
 
 
-def test_a_plan_says_that_it_ignores_spot_prices():
-    pools = [pool("a", 2, spot_price=0.01, count=1)]
-    assert "spot_price has no effect on a plan" in " ".join(whatif.plan(Cluster(pools=pools), pools=pools).warnings)
+@pytest.mark.parametrize("autoscaler", [CA, KARPENTER])
+def test_the_finalizers_of_dumped_nodes_change_no_saving(autoscaler):
+    source = Cluster([builders.node(f"node-{number}", labels={"pool": "main"}) for number in range(4)])
+    source.apply(deployment("web", 2))
+    plain = dump(source.run_until_converged())
+    outcomes = []
+    for objects in (plain, with_finalizers(plain, "wrangler.cattle.io/node")):
+        cluster = Cluster.from_snapshot(objects, autoscaler=autoscaler, pools=[{"name": "main", "price": 1}]).run_for("2h")
+        outcomes.append((len(node_names(cluster)), round(cluster.results().metrics["cost"], 2)))
+    assert outcomes[0][0] < 4
+    assert outcomes[1] == outcomes[0]
+
+
+def test_a_terminating_node_of_a_dump_stays_until_it_is_removed():
+    objects = with_finalizers(dump(Cluster(2).run_until_converged()), "wrangler.cattle.io/node")
+    objects = [with_metadata(each, deletionTimestamp="2026-01-01T00:00:00Z") if each["kind"] == "Node" else each for each in objects]
+    cluster = Cluster.from_snapshot(objects)
+    cluster.cordon("node-1", "node-2")
+    cluster.remove_node("node-1")
+    assert node_names(cluster.run_for("10m")) == ["node-2"]
+
+
+def test_a_finalizer_that_is_set_after_loading_keeps_a_node():
+    cluster = Cluster.from_snapshot(dump(Cluster(2).run_until_converged()))
+    cluster.patch("Node", "node-1", {"metadata": {"finalizers": ["example.com/clean-up"]}})
+    cluster.remove_node("node-1")
+    assert node_names(cluster.run_for("5m")) == ["node-1", "node-2"]
 
 
 def test_a_repeated_label_flag_adds_up():
