@@ -69,6 +69,10 @@ class WebhookFailed(ApiError):
     problem_code = "webhook-failed"
 
 
+class PolicyDenied(ApiError):
+    """A ValidatingAdmissionPolicy has denied the request."""
+
+
 class EtcdFailed(ApiError):
     """An apiserver's request to a remote etcd has failed or timed out. A write may still be committed."""
 

@@ -30,8 +30,8 @@ FIELDS = frozenset(
     shareName sideEffects signerName status stopSignal storageClassName strategy string strings subPath subPathExpr subdomain succeeded
     succeededIndexes supplementalGroupsPolicy targetContainerName targetPortal targetVolumeAttributesClassName targetWWNs
     terminationMessagePath terminationMessagePolicy timeZone topologyKey topologyKeys trafficDistribution type uid
-    unhealthyPodEvictionPolicy updateRevision values version versions volume volumeAttributesClassName volumeBindingMode volumeHandle
-    volumeID volumeLifecycleModes volumeMode volumeName volumePath volumesInUse whenDeleted whenScaled whenUnsatisfiable wwids
+    unhealthyPodEvictionPolicy updateRevision valueExpression values version versions volume volumeAttributesClassName volumeBindingMode
+    volumeHandle volumeID volumeLifecycleModes volumeMode volumeName volumePath volumesInUse whenDeleted whenScaled whenUnsatisfiable wwids
     """.split()  # noqa: SIM905
 )
 # Fields that are kept only in certain types, as (type name without its package, field).

@@ -1,6 +1,7 @@
 """The webhooks and admission policies of a dumped cluster, together called *admitters*, and the requests that each would see.
 
-The simulation cannot run them. ``outsiders.py`` registers a *stand-in* for each: a validating webhook that matches the same requests.
+The simulation cannot run them, except for some policies (``policies.py``).
+``outsiders.py`` registers a *stand-in* for each: a validating webhook that matches the same requests.
 """
 
 import re
@@ -8,6 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.meta import name_of, without_field
 from kubesim.api.reading.documents import value_at
 from kubesim.apiserver.dynamic.dispatcher import GROUP
@@ -54,6 +56,11 @@ class Admitter(NamedTuple):
     def trust_names(self) -> set[str]:
         """The names by which a user can vouch for it."""
         return {self.name, self.object_name, self.hook.get("name", self.name)}
+
+    @property
+    def how_to_trust(self) -> str:
+        """The clause that tells the user how to vouch for it."""
+        return f"{spell_option(f'--trust {self.object_name}')} vouches for it"
 
     @property
     def service(self) -> Key:

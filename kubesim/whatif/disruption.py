@@ -19,6 +19,7 @@ from kubesim.whatif.findings import marked
 from kubesim.whatif.impact import ImpactTracker
 from kubesim.whatif.inputs import Inputs
 from kubesim.whatif.outsiders import Outsiders
+from kubesim.whatif.policies import DumpedPolicies
 from kubesim.whatif.preflights.advice import APPLY, Advice, merged, note_values
 from kubesim.whatif.preflights.adviser import Adviser
 from kubesim.whatif.preflights.budgets import Budgets
@@ -48,6 +49,7 @@ class Disruption:
 
         # An object whose API version Kubernetes has removed cannot be applied, and becomes a finding.
         manifest, self._apply_findings = split_removed(cluster, inputs.manifest)
+        policies = DumpedPolicies(cluster, manifest, trust)
         installation = Installation(cluster, manifest)
         if manifest.items or installation.dropped:
             self._apply_findings += installation.apply(Comparison(cluster))
@@ -57,7 +59,7 @@ class Disruption:
 
         # Tracking starts only now, so that the installed workloads are the baseline.
         self.tracker = ImpactTracker(cluster)
-        self.outsiders = Outsiders(cluster, trust, installation.webhooks)
+        self.outsiders = Outsiders(cluster, policies, trust, installation.webhooks)
         # PodDisruptionBudgets may select the Pods of Jobs too. Without ``objects``, no future Pod is predicted, and the timeout is
         # unused.
         existing_job_pods = job_pods(cluster, objects=(), timeout_ns=0)

@@ -30,7 +30,7 @@ from kubesim.types import Object
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import DisruptionCaveats, list_warnings
 from kubesim.whatif.disruption import Disruption
-from kubesim.whatif.findings import Finding, downtime, kept_by, marked
+from kubesim.whatif.findings import Finding, counted, downtime, kept_by, marked, severity
 from kubesim.whatif.impact import Impact, failed_installation, totals_of
 from kubesim.whatif.inputs import read_inputs, split_node_names
 from kubesim.whatif.isolation import Progress, run_each, run_until_idle
@@ -39,6 +39,7 @@ from kubesim.whatif.pods import has_rule_about, node_of
 from kubesim.whatif.preflights.advice import UPGRADE, Advice, advice_section, merged
 from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, Batch, Upgrade, drain_batch, upgrade_batches
 
+INTERRUPTIONS = ("interrupted", "down", "single", "brief")  # the kinds of finding in which no Pod serves for a while
 ZONE_TOLERANCE_SECONDS = 60  # an interruption can be this much longer by chance, merely because the Pods were placed differently
 
 
@@ -117,12 +118,26 @@ class Drains(Answer):
     advice: list[Advice] = field(default_factory=list)
 
     def __str__(self) -> str:
-        harmless_count = len(self.scenarios) - len(self.harmful_nodes)
-        blocked_count = sum(bool(each.blocked) for each in self.scenarios)
-        summary = f"{harmless_count:,} of {format_count(len(self.scenarios), 'node')} can be drained"
-        if self.harmful_nodes:
-            summary += f"; {blocked_count:,} blocked, and {len(self.harmful_nodes) - blocked_count:,} harmful in another way"
+        count = len(self.scenarios)
+        summary = self._harm_summary() if self.harmful_nodes else f"{count:,} of {format_count(count, 'node')} can be drained"
         return f"{summary}.{failed_installation(self.findings)}{self._unchecked_sentence()}"
+
+    def _harm_summary(self) -> str:
+        """Say how many drains finish, and what harm those do. A short interruption must not read like a blocked drain."""
+        finished = [each for each in self.scenarios if not each.blocked and not each.terminating]
+        parts = [f"{len(finished):,} of {format_count(len(self.scenarios), 'drain')} {'finishes' if len(finished) == 1 else 'finish'}"]
+        if blocked_count := sum(bool(each.blocked) for each in self.scenarios):
+            parts.append(f"{blocked_count:,} blocked")
+        if stuck_count := len(self.scenarios) - len(finished) - blocked_count:
+            parts.append(f"{stuck_count:,} with Pods stuck terminating")
+        harms = [finding for each in finished for finding in each.findings if finding.harmful]
+        if harms:
+            harmful = f"{sum(each.harmful for each in finished):,} harmful{' in another way' if len(parts) > 1 else ''}"
+            lengths = [each.seconds for each in harms if each.kind in INTERRUPTIONS and each.seconds]
+            effects = counted(sorted((each for each in harms if each.kind not in INTERRUPTIONS or not each.seconds), key=severity))
+            effects += [f"the longest interruption is {max(lengths):,.0f} s"] if lengths else []
+            parts.append(f"{harmful}: {', '.join(effects)}")
+        return "; ".join(parts)
 
     def sections(self) -> Sequence[Section]:
         """The table of what each node's drain blocks or breaks."""

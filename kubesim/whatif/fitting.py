@@ -23,7 +23,7 @@ from kubesim.scheduler.pending import PendingCause, describe, describe_with_advi
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
 from kubesim.whatif.comparison import Comparison
-from kubesim.whatif.demand import SCALABLE_KINDS, Demand, schedulable_demand, workload_key
+from kubesim.whatif.demand import SCALABLE_KINDS, Demand, in_placement_order, schedulable_demand, workload_key
 from kubesim.whatif.filling import Filler
 from kubesim.whatif.findings import Finding, counted, marked, shortfalls
 from kubesim.whatif.hook_checks import hook_findings, install_and_try_hooks, rehearse_hooks, uncounted_warnings
@@ -31,6 +31,7 @@ from kubesim.whatif.inputs import read_inputs
 from kubesim.whatif.isolation import SETTLE_TIMEOUT, Progress, run_until_idle
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import Reason, is_active, kind_of, node_of, requests_nothing, without_requests_sentence, workload_of
+from kubesim.whatif.policies import DumpedPolicies
 from kubesim.whatif.shapes import WorkloadTemplate, prepare_templates
 from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, await_rollouts
 from kubesim.workload.hooks import Stages, stages_of
@@ -152,17 +153,19 @@ def capacity(
     inputs = read_inputs(cluster, sources, recursive, namespace)
     cluster = inputs.cluster
     stages = stages_of(inputs.manifest, cluster.apiserver.peek)
-    manifest = stages.main
+    manifest = in_placement_order(stages.main)
 
     def experiment(show_progress: Progress) -> Capacity:
-        outsiders = Outsiders(cluster, trust)  # notes the webhooks, policies and operators that could change the result
-        demand = schedulable_demand(cluster, manifest)  # the manifest, rewritten so that all its Pods get created and scheduled
+        # This notes the webhooks, policies and operators that could change the result.
+        outsiders = Outsiders(cluster, DumpedPolicies(cluster, inputs.manifest, trust), trust)
+        # The manifest is rewritten so that all its Pods get created and scheduled.
+        demand = schedulable_demand(cluster, manifest)
         # Hooks get an installation of their own, because they need the real workloads, with their claims and with Jobs that finish.
         hooks = rehearse_hooks(cluster, stages) if stages.before or stages.after else []
         # Without ``at_least``, the verdict comes from applying the manifests. ``branch`` does that on a second copy of the cluster.
         findings = cluster.branch(partial(_apply_and_compare, manifest, demand, limit)) if at_least is None else []
 
-        templates = _install_all_but_workloads(cluster, demand)
+        templates = _to_count(_install_all_but_workloads(cluster, demand))
         run_until_idle(cluster, SETTLE_TIMEOUT)  # let the work in progress finish first
         competing_keys = competing_pod_keys(cluster)  # the pending, terminating and finished Pods, before the copies are created
         running = _running_replicas(cluster, templates, demand)
@@ -183,6 +186,11 @@ def capacity(
         return answer
 
     return inputs.ask(experiment, progress, " after filling")
+
+
+def _to_count(templates: list[WorkloadTemplate]) -> list[WorkloadTemplate]:
+    """Leave out the workloads without replicas. If none has any, the question can only be about one Pod of each."""
+    return [each for each in templates if each.replicas] or [each._replace(replicas=1) for each in templates]
 
 
 def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) -> Capacity:
@@ -214,7 +222,7 @@ def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) ->
 
 def _requests_note(filler: Filler, templates: Sequence[WorkloadTemplate]) -> str:
     """Say how many of the replicas request nothing. Only their copies show that, since admission may add requests."""
-    replicas = {each.workload: max(each.replicas, 1) for each in templates}
+    replicas = {each.workload: each.replicas for each in templates}
     without_requests = Counter({name: replicas[name] for name, pod in filler.last_copies.items() if requests_nothing(pod)})
     return without_requests_sentence(without_requests, sum(replicas.values()))
 

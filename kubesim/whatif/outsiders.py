@@ -16,7 +16,6 @@ An *operator* is here a controller that is not simulated, such as that of a cust
 
 from collections.abc import Collection, Iterable, Sequence
 
-from kubesim._base.spelling import spell_option
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, namespace_of, owner_references_of
 from kubesim.apiserver.dynamic.dispatcher import VALIDATING_HOOKS
@@ -31,13 +30,14 @@ from kubesim.snapshot.start_ups import workload_key
 from kubesim.types import Object
 from kubesim.whatif.admitters import Admitter, policies_of, webhooks_of
 from kubesim.whatif.images import failing_images
+from kubesim.whatif.policies import DumpedPolicies
 
 
 class Outsiders:
     """Registers the stand-ins in a cluster, and collects the conditions that arise from then on.
 
-    ``trust`` names the webhooks and policies that the user vouches for. ``from_manifests`` has further webhook configurations and policy
-    bindings, which are treated like those of the dump.
+    ``evaluated`` checks the manifests against some policies, so their Pods need no evidence for those. ``trust`` names the webhooks and
+    policies that the user vouches for. ``from_manifests`` has further webhook configurations, which are treated like those of the dump.
 
     Attributes:
         exist: Whether there is any webhook, policy or operator.
@@ -45,8 +45,11 @@ class Outsiders:
         configurations: The ``Kind/name`` of the configuration of each webhook, by the webhook's name.
     """
 
-    def __init__(self, cluster: Cluster, trust: str | Collection[str] = (), from_manifests: Sequence[Object] = ()) -> None:
+    def __init__(
+        self, cluster: Cluster, evaluated: DumpedPolicies, trust: str | Collection[str] = (), from_manifests: Sequence[Object] = ()
+    ) -> None:
         self._cluster = cluster
+        self._evaluated = evaluated
         self._snapshot = cluster.config.snapshot or Snapshot("")
         self._trusted = {trust} if isinstance(trust, str) else set(trust)
         self._failed_evictions: dict[str, Admitter] = {}  # the webhook that failed each Pod's eviction, by the Pod's key
@@ -56,7 +59,7 @@ class Outsiders:
         self._webhooks = webhooks
         self._webhook_services = {each.service for each in webhooks}
         self.exist = bool(sources or self._snapshot.replaced_owners)
-        self.unchecked: dict[str, str] = {}
+        self.unchecked = evaluated.unchecked  # both add to it
         self.configurations = {each.hook.get("name", ""): f"{each.source['kind']}/{each.object_name}" for each in webhooks}
         # The loader of the dump begins a warning with ``UNREAD`` if it could not read something that may matter.
         if any(text.startswith(UNREAD) for text in self._snapshot.warnings):
@@ -155,7 +158,9 @@ class Outsiders:
         raise ApiError(503, "ServiceUnavailable", f'no endpoints available for service "{service}"')
 
     def _review_as_policy(self, policy: Admitter, request: Object) -> None:
-        if _creates_or_evicts_pod(request) and policy.policy_matches(self._cluster, request):
+        if not _creates_or_evicts_pod(request) or not policy.policy_matches(self._cluster, request):
+            return
+        if request.get("subResource") or not self._evaluated.checks(self._cluster, policy.source, request["object"]):
             self._note(policy, request)
 
     def _note(self, admitter: Admitter, request: Object) -> None:
@@ -163,7 +168,7 @@ class Outsiders:
         if not _creates_or_evicts_pod(request) or admitter.trust_names & self._trusted:
             return
         if request.get("subResource") == "eviction":
-            self._add_condition(admitter, f"it may refuse a request to create pods/eviction; {_how_to_trust(admitter)}")
+            self._add_condition(admitter, f"it may refuse a request to create pods/eviction; {admitter.how_to_trust}")
         else:
             self._note_new_pod(admitter, request["object"])
 
@@ -175,7 +180,7 @@ class Outsiders:
             self.with_new_pods.add(admitter.name)
         elif last_created <= (admitter.source["metadata"].get("creationTimestamp") or ""):
             effect = f"it is no older than the Pods of {'/'.join(workload)}, and may refuse or change their replacements"
-            self._add_condition(admitter, f"{effect}; {_how_to_trust(admitter)}")
+            self._add_condition(admitter, f"{effect}; {admitter.how_to_trust}")
 
     def _add_condition(self, admitter: Admitter, effect: str) -> None:
         if not admitter.trust_names & self._trusted:
@@ -221,10 +226,6 @@ def _last_creations(snapshot: Snapshot) -> dict[Key, str]:
     """Return the creation time of the newest dumped Pod of each workload."""
     pods = sorted(snapshot.all("pods"), key=creation_time)
     return {workload_key(pod): creation_time(pod) for pod in pods}
-
-
-def _how_to_trust(admitter: Admitter) -> str:
-    return f"{spell_option(f'--trust {admitter.object_name}')} vouches for it"
 
 
 def _operator_name(owner: Object, pod: Object) -> str:

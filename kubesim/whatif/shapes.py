@@ -12,9 +12,12 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from kubesim.api.errors import ApiError, PolicyDenied
 from kubesim.api.meta import key_of, name_of, namespace_of, with_annotations, with_field, with_metadata
-from kubesim.api.problems import refusal
+from kubesim.api.problems import ManifestError, refusal
 from kubesim.api.reading.documents import value_at
+from kubesim.apiserver.dynamic.dispatcher import VALIDATING_POLICIES
+from kubesim.apiserver.requests import create
 from kubesim.cluster.applying.decode import Decoded, Decoder
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.install.installing import apply_objects
@@ -110,7 +113,23 @@ def prepare_templates(cluster: Cluster, manifest: Manifest) -> list[WorkloadTemp
     apply_objects(cluster, replace(manifest, items=tuple(item for item in manifest.items if _type_of(item) not in COUNTABLE_KINDS)))
     # The workloads are not applied, but only decoded and checked, since ``capacity`` creates their Pods itself.
     decoded_workloads = Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)
+    _check_policies(cluster, decoded_workloads)
     return list(map(_workload_template, decoded_workloads))
+
+
+def _check_policies(cluster: Cluster, workloads: Sequence[Decoded]) -> None:
+    """Raise ManifestError if a validating policy denies a dry run of creating a workload. A Pod's copies show that by themselves."""
+    if not any(cluster.objects(VALIDATING_POLICIES)):
+        return
+    for workload in workloads:
+        resource, namespace, _ = workload.key
+        if resource == "pods" or cluster.apiserver.peek(*workload.key):
+            continue
+        try:
+            cluster.apiserver.call(create(resource, namespace, workload.object, dryRun=True))
+        except ApiError as error:
+            if isinstance(error, PolicyDenied):  # the count explains any other refusal, such as that of a quota
+                raise ManifestError([workload.item.problem("", error.message)]) from None
 
 
 def _type_of(item: Item) -> tuple[str, str]:
@@ -144,5 +163,5 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     if node := template["spec"].get("nodeName"):
         pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])
     replicas = spec.get("replicas", spec.get("parallelism", 1))
-    replicas = max(min(replicas, spec.get("completions", replicas)), 1)  # a Job runs no more Pods at once than it needs to complete
+    replicas = min(replicas, spec.get("completions", replicas))  # a Job runs no more Pods at once than it needs to complete
     return WorkloadTemplate(workload, pod, replicas, spec.get("volumeClaimTemplates", ()))

@@ -22,7 +22,7 @@ def dump_flags():
     ("words", "status", "start", "evicts"),
     [
         (["preflight"], 0, "Upgrading 6 nodes and rolling out 17 workloads: no problem", True),
-        (["drain", "--each", "node"], 1, "0 of 6 nodes can be drained; 0 blocked", True),
+        (["drain", "--each", "node"], 1, "6 of 6 drains finish; 6 harmful: the longest interruption is 12 s.", True),
         (["drain", "n0", "n1", "--rolling", "1", "--trust", GATEKEEPER], 1, "Replacing 2 nodes is harmful", False),
         (["outage", "--each", "zone"], 1, "3 single points of failure in 3 outages", False),
         (["capacity", "new.json"], 0, "There is room for ", False),

@@ -15,7 +15,7 @@ def test_the_sentence_and_tables_of_a_plan_that_falls_short():
     answer = Plan(add=add, cost_before=1, cost=4, lower_bound=2.5, exhaustive=False, simulations=1, **short)
     assert str(answer) == (
         "Add 2 nodes: the cost goes from 1 to 4 (lower bound 2.5). 1 workload cannot run completely on these pools."
-        " The pools cannot give all the spare capacity. The plan has no room for 1 uncounted workload."
+        " The pools cannot give all the spare capacity. The plan adds no room for 1 uncounted workload."
         " It leaves no room for the next rollout of d."
         f" The plan was found by a heuristic and simulated; a cheaper one may exist. {NO_EXCHANGE}"
     )
@@ -38,7 +38,8 @@ def test_capacity_says_what_fits_only_by_preemption():
 def test_drains_count_the_blocked_nodes_apart():
     pinned = deployment("db", 1, nodeSelector={dumps.HOST: "a"}), budget("db", minAvailable=1)
     cluster = running("abc", *pinned, deployment("web", 1, nodeSelector={dumps.HOST: "b"}))
-    assert str(whatif.drain(cluster, "a", "b", "c", each="node")) == "1 of 3 nodes can be drained; 1 blocked, and 1 harmful in another way."
+    answer = whatif.drain(cluster, "a", "b", "c", each="node")
+    assert str(answer) == "2 of 3 drains finish; 1 blocked; 1 harmful in another way: 1 Pod left pending."
 
 
 @pytest.mark.slow

@@ -57,7 +57,7 @@ def test_capacity_counts_whole_sets_of_workloads():
     answer = whatif.capacity(running("a"), deployment("web", 2, cpu="1"), deployment("db", 3, cpu="1"))
     assert (answer.unit, answer.fits, answer.required, answer.harmful) == ("set", 0, 1, True)
     answer = whatif.capacity(running("a"), deployment("web", 1, cpu="1"), deployment("db", 1, cpu="1"))
-    assert tables(answer)["What fits"] == [(WEB, 2), ("default/Deployment/db", 2)]
+    assert tables(answer)["What fits"] == [("default/Deployment/db", 2), (WEB, 2)]
 
 
 def test_capacity_keeps_a_pod_on_the_node_that_it_names():

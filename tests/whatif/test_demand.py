@@ -42,7 +42,7 @@ def test_a_plan_names_the_workloads_that_it_does_not_count():
         "default/Deployment/gated": "its Pods have scheduling gates",
         "default/Deployment/other": "its Pods wait for the scheduler volcano",
     }
-    assert "default/CronJob/nightly is left out; give a Job to plan room for its Pods" in answer.warnings
+    assert "default/CronJob/nightly gets no new nodes; give a Job to plan room for its Pods" in answer.warnings
 
 
 @pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])

@@ -145,9 +145,11 @@ def test_an_answer_names_exactly_the_webhooks_and_policies_that_match_its_reques
     outage = whatif.outage(cluster, "a")
     assert list(outage.unchecked) == ["policy limits"]
     room = whatif.capacity(cluster, manifest("new", 1, spec()))
-    assert not room.unchecked and warns(room, "taken to be admitted by policy limits")
+    assert not room.unchecked and not warns(room, "taken to be admitted")  # the policy has been evaluated
     assert "webhook evictions" in whatif.plan(cluster, pools=[{"name": "main", "price": 1}]).unchecked
-    assert "1 harmful in another way. The real outcome also depends on" in str(whatif.drain(cluster, each="node"))  # guard has one replica
+    summary = str(whatif.drain(cluster, each="node"))  # guard has one replica
+    assert summary.startswith("3 of 3 drains finish; 1 harmful: the longest interruption is")
+    assert "The real outcome also depends on" in summary
     cluster.save(tmp_path / "saved.json")
     assert whatif.drain(Cluster.load(tmp_path / "saved.json"), "a").unchecked == answer.unchecked
 

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from kubesim.api.cel.authorizer import Authorizer, Decision
     from kubesim.apiserver.dynamic import mutating
     from kubesim.apiserver.dynamic.invocations import Invocation, Policy
+    from kubesim.apiserver.dynamic.validating import Waiver
 
 GROUP = "admissionregistration.k8s.io"
 VALIDATING_POLICIES, VALIDATING_BINDINGS = f"validatingadmissionpolicies.{GROUP}", f"validatingadmissionpolicybindings.{GROUP}"
@@ -60,6 +61,9 @@ class DynamicAdmission:
     def __init__(self, storage: Storage, converter: VersionConverter, admission: AdmissionChain) -> None:
         self._admission = admission
         self.skips: Callable[[OutboundRequest], bool] = lambda call: False  # returns True for a webhook that is not to be called
+        # A what-if question enforces a dump's policy bindings without storing them, and only on some requests.
+        self.unstored_bindings: Sequence[Object] = ()
+        self.waives: Waiver = lambda operation, invocation, message: False
         self._storage = storage
         self._converter = converter
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
@@ -123,7 +127,8 @@ class DynamicAdmission:
         from kubesim.apiserver.dynamic import mutating, validating
         from kubesim.apiserver.dynamic.invocations import compile_policies
 
-        self._validating = compile_policies(objects_of(VALIDATING_POLICIES), objects_of(VALIDATING_BINDINGS), validating.validations_of)
+        bindings = [*objects_of(VALIDATING_BINDINGS), *self.unstored_bindings]
+        self._validating = compile_policies(objects_of(VALIDATING_POLICIES), bindings, validating.validations_of)
         self._mutating = compile_policies(objects_of(MUTATING_POLICIES), objects_of(MUTATING_BINDINGS), mutating.mutations_of)
         self._validating_hooks = webhooks.hooks_of(objects_of(VALIDATING_HOOKS), is_mutating=False)
         self._mutating_hooks = webhooks.hooks_of(objects_of(MUTATING_HOOKS), is_mutating=True)
@@ -168,7 +173,7 @@ class DynamicAdmission:
             policy_invocations = invocations(self._storage, self._validating, operation, versions)
             for index, each in enumerate(policy_invocations):
                 policy_invocations[index] = yield from with_converted_objects(each, operation, self._converter)
-            validating.validate(operation, policy_invocations, lambda invocation: self._cel_variables(operation, invocation))
+            validating.validate(operation, policy_invocations, lambda invocation: self._cel_variables(operation, invocation), self.waives)
         matching = []
         for hook in self._validating_hooks:
             version = yield from self._version_to_call(hook, operation, versions)

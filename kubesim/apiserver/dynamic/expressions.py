@@ -15,6 +15,7 @@ from kubesim.types import Object
 
 # The CEL variables that an expression may use by default.
 NAMES = ("object", "oldObject", "request", "params", "namespaceObject", "authorizer", "variables")
+COMPILATION_FAILED = "compilation error: compilation failed"
 
 
 class Expression(NamedTuple):
@@ -39,7 +40,7 @@ def expression(source: str, names: Sequence[str] = NAMES) -> Expression:
     try:
         return Expression(source, cel.compile_expression(source, names))
     except cel.CompileError as error:
-        return Expression(source, None, f"compilation error: compilation failed: {error}")
+        return Expression(source, None, f"{COMPILATION_FAILED}: {error}")
 
 
 class Variables(Mapping[str, Any]):

@@ -14,7 +14,7 @@ import orjson
 
 from kubesim.api import cel
 from kubesim.api.cel.charges import Budget, OutOfBudget
-from kubesim.api.errors import ApiError, forbidden
+from kubesim.api.errors import ApiError, PolicyDenied, forbidden
 from kubesim.apiserver.dynamic.expressions import Expression, expression, match_conditions, with_variables
 from kubesim.apiserver.dynamic.invocations import Invocation, Policy
 from kubesim.apiserver.dynamic.operation import Operation
@@ -61,9 +61,10 @@ def validations_of(spec: Mapping[str, Any]) -> Iterator[Validation]:
 
 
 Bind = Callable[[Invocation], Object]  # returns the CEL variables of an invocation; unrelated to a policy's binding
+Waiver = Callable[[Operation, Invocation, str], bool]  # returns whether a denial with this message is dropped
 
 
-def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind) -> None:
+def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind, waives: Waiver) -> None:
     """Evaluate all invocations, adding warnings and audit annotations. Raises the ApiError of the first denial."""
     denied: list[tuple[Invocation, Denial]] = []
     annotation_values: dict[str, list[str]] = {}
@@ -90,8 +91,9 @@ def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind
             elif value and value not in annotation_values.setdefault(f"{policy.name}/{key}", []):
                 annotation_values[f"{policy.name}/{key}"].append(value.encode()[:ANNOTATION_BYTES_MAX].decode(errors="ignore"))
     operation.annotations |= {key: ", ".join(values) for key, values in annotation_values.items()}
-    if denied:
-        raise _denial_error(operation, *denied[0])
+    for invocation, denial in denied:
+        if not waives(operation, invocation, denial.message):
+            raise _denial_error(operation, invocation, denial)
 
 
 def _describe(invocation: Invocation) -> str:
@@ -104,7 +106,7 @@ def _denial_error(operation: Operation, invocation: Invocation, denial: Denial) 
     error = forbidden(operation.resource.name, operation.name or "Unknown", message)
     reason = denial.reason or INVALID
     details = {**error.details, "causes": [{"message": message}]}
-    return ApiError(STATUS_CODE_BY_REASON.get(reason, 422), reason, error.message, details)
+    return PolicyDenied(STATUS_CODE_BY_REASON.get(reason, 422), reason, error.message, details)
 
 
 Annotation = tuple[str, str, str]  # an audit annotation: (key, value, error message or "")

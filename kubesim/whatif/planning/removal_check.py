@@ -20,10 +20,14 @@ NEEDED_AS_SPARE = "it is part of the spare capacity"
 
 
 class Failure(NamedTuple):
-    """A failed removal. ``reasons`` is keyed by the nodes to blame. If ``lacks_capacity``, keeping only some of them may be enough."""
+    """A failed removal. ``reasons`` is keyed by the nodes to blame. If ``lacks_capacity``, keeping only some of them may be enough.
+
+    If it ``is_for_later``, the running Pods can do without these nodes, but a hook or later work that had run on them cannot.
+    """
 
     reasons: dict[str, str]
     lacks_capacity: bool
+    is_for_later: bool = False
 
 
 class RemovalCheck:

@@ -40,6 +40,7 @@ from kubesim.whatif.inputs import read_inputs
 from kubesim.whatif.isolation import Progress, run_on_copy
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import kind_of
+from kubesim.whatif.policies import DumpedPolicies
 from kubesim.whatif.preflights import remedies
 from kubesim.whatif.preflights.advice import (
     ACCEPT_SINGLES,
@@ -191,6 +192,7 @@ def preflight(
 
     def experiment(show: Progress) -> Preflight:
         fix_latencies(cluster)
+        policies = DumpedPolicies(cluster, manifest, trust)
         installation = Installation(cluster, manifest)
         has_made_up_nodes = installation.add_nodes()
         comparison = Comparison(cluster)
@@ -204,7 +206,7 @@ def preflight(
         delete_expiring_jobs(cluster, timeout_ns)
         claim_warnings = shared_claim_warnings(cluster, job_objects)
         premises = Premises(installation.packed, jobs, installation.minimums)
-        steps = _Steps(names, rolling, timeout_ns, trust, installation.webhooks, premises, failing_images(cluster))
+        steps = _Steps(names, rolling, timeout_ns, trust, installation.webhooks, policies, premises, failing_images(cluster))
         answer = _run_on_both(cluster, target, steps, show) if target else steps.run(cluster, show)
         answer.warnings += claim_warnings + installation.warnings
         answer.repeated_warnings |= installation.repeated_warnings
@@ -229,6 +231,7 @@ class _Steps(NamedTuple):
     timeout_ns: int
     trust: Collection[str]
     webhooks: list[Object]
+    policies: DumpedPolicies
     premises: Premises
     images: FailingImages
 
@@ -253,7 +256,8 @@ class _Steps(NamedTuple):
         return answer
 
     def _rehearse(self, cluster: Cluster, show: Progress, rollouts: Collection[str] | None = None) -> Preflight:
-        outsiders = Outsiders(cluster, self.trust, self.webhooks)  # notes the webhooks, policies and operators that could change the result
+        # This notes the webhooks, policies and operators that could change the result.
+        outsiders = Outsiders(cluster, self.policies, self.trust, self.webhooks)
         rehearsal = Rehearsal(cluster, outsiders, self.nodes, self.premises, self.timeout_ns, show)
         rehearsal.upgrade(self.surge)
         rehearsal.roll_out(only=rollouts)

@@ -12,7 +12,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.install.installing import apply_objects, dropped_keys
 from kubesim.whatif.caveats import list_warnings
 from kubesim.whatif.comparison import Comparison, Readiness
-from kubesim.whatif.demand import minimums_after, scale_to_minimums, schedulable_demand, undefined_kinds, workload_key
+from kubesim.whatif.demand import in_placement_order, minimums_after, scale_to_minimums, schedulable_demand, undefined_kinds, workload_key
 from kubesim.whatif.findings import shortfalls
 from kubesim.whatif.hook_checks import HookOutcome, hook_findings, install_and_try_hooks, rehearse_hooks
 from kubesim.whatif.inputs import NO_NODES
@@ -62,7 +62,8 @@ class Installation:
         hooks = [item.object for item in manifest.items if id(item) not in lasting]
         self.not_played = {workload_key(hook): HOOK if is_workload(hook) else PODLESS_HOOK for hook in hooks}
         self.not_played |= {workload_key(item.object): CHECKED_HOOK for item in self._checked_hooks}
-        demand = schedulable_demand(cluster, replace(manifest, items=self._stages.main.items), will_be_applied=True, keeps_jobs=True)
+        main = in_placement_order(replace(manifest, items=self._stages.main.items))
+        demand = schedulable_demand(cluster, main, will_be_applied=True, keeps_jobs=True)
         self._manifest = replace(demand.manifest, items=tuple(map(_without_runs, demand.manifest.items)))
         self.minimums = minimums_after(cluster, manifest)
         for substitute, name in demand.substitutes.items():
