@@ -1,12 +1,14 @@
 """Keep the values of Secrets out of messages and reports, which end up in the logs of CI. Their keys and metadata may be shown."""
 
 import re
-from collections.abc import Mapping
+from base64 import b64decode
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kubesim.types import Object
 
 REDACTED = "<secret contents redacted>"  # as kube-apiserver's validation has it
+VALUE_CHARS_MIN = 4  # a shorter value, such as 1 or yes, is no password, and occurs in any text
 # kubectl and kopf keep a copy of the whole object in an annotation.
 _COPY_ANNOTATION = re.compile(r"last-(applied|handled)-configuration")
 
@@ -30,3 +32,12 @@ def redacted(obj: Object) -> Object:
         copies = dict.fromkeys(filter(_COPY_ANNOTATION.search, annotations), REDACTED)
         result["metadata"] = obj["metadata"] | {"annotations": annotations | copies}
     return result
+
+
+def without_values(text: str, secrets: Iterable[Object]) -> str:
+    """Return a text, such as a command line, with ``<secret>`` for each word that is a value of one of some stored Secrets."""
+    values = {b64decode(value or "").decode(errors="replace").strip() for each in secrets for value in (each.get("data") or {}).values()}
+    for value in sorted(values, key=lambda value: (-len(value), value)):  # one may contain another
+        if len(value) >= VALUE_CHARS_MIN:
+            text = re.sub(rf"(?<!\w){re.escape(value)}(?!\w)", "<secret>", text)
+    return text

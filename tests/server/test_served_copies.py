@@ -1,5 +1,7 @@
 """A served cluster keeps the options of a saved one, and the nodes of a stored one, unless the server is given others."""
 
+import json
+
 import pytest
 
 from kubesim import Cluster
@@ -42,6 +44,15 @@ def test_a_lost_option_gets_a_warning(tmp_path, capfd):
         warnings = capfd.readouterr().err
     assert "its own scheduler_config" in warnings
     assert "no debug mode" in warnings
+
+
+def test_a_new_service_gets_an_address_in_the_range_of_the_dump(tmp_path):
+    addresses = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"}}
+    addresses["spec"] = {"cidrs": ["10.43.0.0/16"]}
+    (tmp_path / "dump.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [builders.node("a"), addresses]}))
+    with Embedded(dumps=str(tmp_path / "dump.json")) as served:
+        served.cluster.apply(builders.service("new"))
+        assert served.cluster.get("Service", "new")["spec"]["clusterIP"].startswith("10.43.")
 
 
 def test_the_command_knows_which_flags_were_given():

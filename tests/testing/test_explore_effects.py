@@ -126,6 +126,18 @@ def test_retrying_a_program_that_the_container_lacks_is_refused():
     assert (found.name, found.faults) == ("failing/exec-pgctl", ()) and "on_exec" in found.summary
 
 
+def test_a_lost_command_does_not_show_the_value_of_a_secret():
+    commands = with_commands(lambda run, created: created() and run("mqctl add-user bob --password=correct-horse"))
+
+    def scenario(cluster):
+        cluster.apply(make("Secret", "bob", stringData={"password": "correct-horse"}))
+        commands(cluster)
+
+    found = violation(scenario, faults="crash-after")
+    assert "`mqctl add-user bob --password=<secret>`" in found.summary
+    assert "horse" not in f"{found}{found.as_dict()}"
+
+
 def test_a_command_must_get_the_password_that_is_stored():
     def work(run, created, reads_back=False):
         from kubernetes.client import CoreV1Api

@@ -11,6 +11,7 @@ In a command, a generated word, such as a password, is replaced by the wildcard 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from kubesim.api.secret_values import without_values
 from kubesim.testing.exploration.exemptions.generated import GeneratedValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.report import Finding
@@ -28,6 +29,11 @@ class _Command(NamedTuple):
 
     def __str__(self) -> str:
         return f"`{' '.join(self.words)}` in Pod {self.target}"
+
+    def redacted(self, state: State) -> "_Command":
+        """Return the command as a report shows it: without the values of the Secrets of ``state``, which is that of its run."""
+        executable, *arguments = self.words
+        return self._replace(words=(executable, *without_values(" ".join(arguments), state.objects.get("secrets", ())).split()))
 
     def matches(self, other: "_Command") -> bool:
         """Whether ``other`` ran in the same container with the same words. An ``ANY_WORD`` in this command matches any word."""
@@ -52,6 +58,7 @@ class ExpectedCommands:
     """
 
     def __init__(self, reference: State, variations: Sequence[State], generated: GeneratedValues) -> None:
+        self._reference = reference
         self._generated = generated
         self._commands = _succeeded(reference)
         # Keep only the commands that every variation has too, with wildcards for the words that differ.
@@ -88,15 +95,17 @@ class ExpectedCommands:
                 problem = f"does not get the value of {path} of {object_name}"
             else:
                 continue
-            summary = f"{each} {problem}, as it does in the run without faults"
+            shown = each.redacted(self._reference)
+            summary = f"{shown} {problem}, as it does in the run without faults"
             follows_last_write = each.scenario_write_count == len(state.trace.scenario_writes)
-            yield each.finding("lost-command", summary), follows_last_write
+            yield shown.finding("lost-command", summary), follows_last_write
 
     def extra(self, state: State) -> Iterator[Finding]:
         """Yield a warning for each command that runs only under faults. It may be proper recovery, which kubesim cannot tell."""
         for ran in _succeeded(state):
             if not any(each.matches(ran) for each in self._commands):
-                yield ran.finding("extra-command", f"{ran} runs only under a fault; check that it does no harm")
+                shown = ran.redacted(state)
+                yield shown.finding("extra-command", f"{shown} runs only under a fault; check that it does no harm")
 
 
 def _succeeded(state: State) -> list[_Command]:
