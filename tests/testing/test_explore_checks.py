@@ -108,7 +108,8 @@ def test_base64_is_compared_and_shown_as_text(kind, field):
     options = {"faults": "crash-before", "budget": 0, "nodes": 1}
     assert explore(scenario(lambda now: f"since {now}"), **options).runs == 1
     [difference] = violation(scenario(lambda now: "late" if now >= "2026-01-01T00:05:02" else "on time"), **options).differences
-    assert difference.fields == [(f"{field}.at", "'on time'", "'late'")]
+    shown = ("<a secret value>", "<another value>") if kind == "Secret" else ("'on time'", "'late'")
+    assert difference.fields == [(f"{field}.at", *shown)]
 
 
 def test_a_step_ends_although_the_controller_keeps_a_cron_job():

@@ -7,7 +7,7 @@ from posixpath import commonprefix
 from typing import Any, NamedTuple, Self
 
 from kubesim.api import meta
-from kubesim.api.secret_values import has_values, redacted
+from kubesim.api.secret_values import has_values, is_secret, redacted
 from kubesim.types import Object
 
 Values = tuple[Any, ...]  # none for an absent field; several for a list of plain values, or for several objects of one name
@@ -77,7 +77,8 @@ class Difference(NamedTuple):
 
     def printed(self) -> "PrintedDifference":
         """Return the difference as a report has it, without the values of a Secret."""
-        changes = list(map(_without_values, self.fields)) if self.kind == "Secret" else self.fields
+        is_of_secret = any(map(is_secret, (*self.expected, *self.found)))
+        changes = list(map(_without_values, self.fields)) if is_of_secret else self.fields
         fields: list[Any] = [(path, _printed(expected), _printed(found)) for path, expected, found in changes]
         return PrintedDifference(self.name, list(map(redacted, self.expected)), list(map(redacted, self.found)), fields)
 
