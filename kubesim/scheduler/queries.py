@@ -114,7 +114,7 @@ class FilterQueries:
         """Return why the built-in filters leave a Pod no node. The list is empty if they leave one. See ``diagnose``."""
         from kubesim.scheduler.pending import diagnose
 
-        causes = diagnose(pod, self._table, self._framework(pod).built_in_filters(pod), sources, is_displaced)
+        causes = diagnose(pod, self._table, self._first.handle.nominated, self._framework(pod).built_in_filters(pod), sources, is_displaced)
         return up_to_last_blocking(causes)
 
     def fits_in_place_of(self, pod: PodInfo, uid: str, node_name: str) -> bool:

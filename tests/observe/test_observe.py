@@ -104,7 +104,7 @@ def test_a_pod_on_a_dead_node_waits_for_that_node(duration: str) -> None:
     cluster = Cluster(nodes=2)
     cluster.apply(pod(nodeName="node-1"))
     cluster.run_until_converged().fail_node("node-1")
-    assert pod_reason(cluster.run_for(duration).get("Pod", "alone")) == "the node, which has stopped reporting"
+    assert pod_reason(cluster.run_for(duration).get("Pod", "alone")) == "the node node-1, which has stopped reporting"
 
 
 def test_a_driver_serves_its_volumes() -> None:

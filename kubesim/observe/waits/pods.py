@@ -31,6 +31,7 @@ class Reason(NamedTuple):
 
 
 _NO_REASON = Reason("")
+_SILENT_NODE = "the node, which has stopped reporting"  # it gets the names once the Pods are grouped
 
 
 def pod_waits(
@@ -55,7 +56,7 @@ def pod_waits(
             reason = _kubelet_reason(pod, kubelet_reasons) or _absent_scheduler_reason(pod, schedulers) or claims.extend(pod, reason)
             groups[owners.of(pod), reason].append(pod)
         elif pod["status"].get("phase") == "Failed":
-            failure = _failure_message(pod["status"])
+            failure = next(failure_causes(pod["status"]), "no reason is given")
             is_bare_pod = controller_of(pod) is None
             if is_bare_pod:
                 groups[name_of("Pod", pod), Reason(f"nothing more, it has failed: {failure}")].append(pod)
@@ -84,17 +85,28 @@ def _diagnosed_waits(groups: Mapping[tuple[str, Reason], list[Object]], diagnose
         if finder and reason.kind == "node":
             yield from (Wait(owner, reason.text, len(each.pods), each.causes) for each in finder.of(pods))
         else:
-            yield Wait(owner, reason.text, len(pods))
+            yield Wait(owner, _with_node_names(reason.text, pods), len(pods))
 
 
-def _failure_message(status: Object) -> str:
+def _with_node_names(text: str, pods: list[Object]) -> str:
+    if text != _SILENT_NODE:
+        return text
+    from kubesim.scheduler.pending import listed  # most runs need no diagnosis
+
+    names = sorted({pod["spec"]["nodeName"] for pod in pods})
+    if len(names) > 1:
+        return f"the nodes {listed(names)}, which have stopped reporting"
+    return f"the node {names[0]}, which has stopped reporting"
+
+
+def failure_causes(status: Object) -> Iterator[str]:
+    """Yield why a Pod has failed: its own reason, and the exit code of each container that has failed."""
     if status.get("reason"):
-        return f"{status['reason']} ({status.get('message', '')})"
+        yield f"{status['reason']} ({status.get('message', '')})"
     for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
         ended = (container.get("state") or {}).get("terminated") or {}
         if ended.get("exitCode"):
-            return f'its container "{container["name"]}" exited with code {ended["exitCode"]} ({ended.get("reason", "Error")})'
-    return "no reason is given"
+            yield f'its container "{container["name"]}" exited with code {ended["exitCode"]} ({ended.get("reason", "Error")})'
 
 
 class _ClaimExplainer:
@@ -151,7 +163,7 @@ class OwnerFinder:
 
 def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
     """What a Pod waits for; empty when it is ready or has ended."""
-    return reason_of(pod, drivers).text
+    return _with_node_names(reason_of(pod, drivers).text, [pod])
 
 
 def reason_of(pod: Object, drivers: Collection[str]) -> Reason:
@@ -212,6 +224,6 @@ def _container_reason(status: Object, phase: str, ready: Object | None) -> str:
         return "its kubelet"
     if ready is not None and ready["status"] != "True":
         if not ready.get("reason") and is_true({"status": status}, "ContainersReady"):  # as the node lifecycle controller leaves it
-            return "the node, which has stopped reporting"
+            return _SILENT_NODE
         return f"its containers to be ready: {ready.get('message') or ready.get('reason') or 'not ready'}"
     return ""

@@ -9,12 +9,12 @@ requirements one at a time. Each requirement that rules out some of the remainin
 The second cause *blocks* the Pod, because it leaves no node. Later requirements are checked as if a blocking one were met, so that one
 diagnosis lists all that must change. Users see the blocking causes first, and get advice only on those.
 
-Only built-in filters are asked, so a diagnosis runs none of the user's code. It does not cover devices, gangs, extenders or nominated Pods.
+Only built-in filters are asked, so a diagnosis runs none of the user's code. It does not cover devices, gangs or extenders.
 
 ``checks.py`` has ``diagnose`` and the order of the checks. ``remaining.py`` has the state that they share, and ``cause.py`` their
 result. ``origins.py`` traces a value to what the user wrote, and ``preemption.py`` says why other Pods do not make room.
-``ties.py`` finds out whether a new node could help, and ``rollouts.py`` whether another strategy would. The other modules have the
-checks, by topic.
+``ties.py`` finds out whether a new node could help, and ``rollouts.py`` whether another strategy would. ``in_transit.py`` names the
+terminating or nominated Pods that are in the way. The other modules have the checks, by topic.
 
 Each alternative of a hint must end its cause. One that may not is left out, even if no hint remains.
 """

@@ -16,4 +16,5 @@ from kubesim.scheduler.pending.checks import diagnose as diagnose
 from kubesim.scheduler.pending.origins import LIMIT_RANGER as LIMIT_RANGER
 from kubesim.scheduler.pending.origins import PodSources as PodSources
 from kubesim.scheduler.pending.origins import Rollout as Rollout
+from kubesim.scheduler.pending.remaining import listed as listed
 from kubesim.scheduler.pending.volume_matching import volume_mismatch as volume_mismatch

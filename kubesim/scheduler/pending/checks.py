@@ -7,14 +7,17 @@ A ``PodInfo`` is the scheduler's parsed Pod. The ``NodeTable`` has a row for eac
 """
 
 from collections.abc import Callable, Iterable
+from copy import copy
 from dataclasses import replace
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim.scheduler.framework.contract import Plugin, Prepared
 from kubesim.scheduler.pending import labels, other_pods, resources, rollouts, taints, ties, volumes
 from kubesim.scheduler.pending.cause import NODE_STATE, VOLUME, PendingCause, blocking_first
+from kubesim.scheduler.pending.in_transit import PodsInTransit
 from kubesim.scheduler.pending.origins import PodSources
 from kubesim.scheduler.pending.remaining import RemainingNodes, either, workload_of
 from kubesim.scheduler.state import NodeTable, PodInfo
@@ -51,7 +54,12 @@ STATEFUL_SET_NOTE = "after a change of the template, delete any Pod that is not 
 
 
 def diagnose(
-    pod: PodInfo, table: NodeTable, filters: Iterable[Plugin], sources: PodSources | None = None, is_displaced: bool = False
+    pod: PodInfo,
+    table: NodeTable,
+    nominator: Nominator | None,
+    filters: Iterable[Plugin],
+    sources: PodSources | None = None,
+    is_displaced: bool = False,
 ) -> list[PendingCause]:
     """Return each requirement of a Pod that rules out some nodes. ``filters`` are the built-in filter plugins of its profile.
 
@@ -65,10 +73,17 @@ def diagnose(
     is_candidate = table.named_N(node_names)  # one flag for each row of the node table
     nodes = RemainingNodes(pod, table, np.flatnonzero(is_candidate), plugins, sources, is_displaced)
 
-    def run(checks: Iterable[tuple[str, Check]]) -> None:
+    def run(checks: Iterable[tuple[str, Check]], remaining: RemainingNodes = nodes) -> None:
         for name, check in checks:
             if name in plugins:
-                check(nodes, pod, plugins[name])
+                check(remaining, pod, plugins[name])
+
+    def obstacle_on(row: int) -> PendingCause | None:
+        one_node = copy(nodes)
+        one_node.rows = np.array([row])
+        one_node.causes = []
+        run(ROOM_CHECKS, one_node)
+        return next(iter(one_node.causes), None)
 
     run(TIE_CHECKS)
     if is_displaced:
@@ -76,9 +91,15 @@ def diagnose(
     run(SUITABILITY_CHECKS)
     taints.check_taints(nodes, pod, plugins)
     nodes.suitable_rows = nodes.rows
+    unsuitable = list(nodes.causes)
     run(ROOM_CHECKS)
-    is_blocked = any(each.blocks for each in nodes.causes)
-    if is_blocked and not rollouts.advise_strategy(nodes, pod):
+    in_transit = PodsInTransit(nodes, pod, nominator or Nominator(), obstacle_on)
+    if not any(each.blocks for each in nodes.causes):
+        return [*nodes.causes, *filter(None, [in_transit.nomination_cause()])]
+    # A displaced Pod must do without the lost node, whose Pods may never go.
+    if not is_displaced and (wait := in_transit.terminating_cause()):
+        return [*unsuitable, wait]
+    if not rollouts.advise_strategy(nodes, pod):
         _extend_first_hint(nodes, pod)
     return nodes.causes
 
