@@ -11,9 +11,11 @@ from selenium.common.exceptions import ElementClickInterceptedException, StaleEl
 from selenium.webdriver import ActionChains, Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
+from kubesim import Cluster
 from kubesim.selftest.lab import job, workload
 from kubesim.testing import builders
 from tests.browser import BROWSERS, log_of
+from tests.ports import free_port
 from tests.server.test_page import Page, guarded_by_a_webhook
 
 pytestmark = pytest.mark.slow
@@ -169,13 +171,29 @@ def test_a_lost_quorum_is_named_and_a_write_is_then_not_confirmed(browser):
         assert texts(browser, "#outage") == [""]
 
 
-def test_a_node_that_would_not_win_now_was_chosen_earlier(browser):
-    with Page(1) as page:
-        page.cluster.apply(builders.pod("early", cpu="1"), builders.pod("neighbour", cpu="4"))
+def test_a_pod_that_had_one_possible_node_shows_that_decision(browser):
+    with Page(2) as page:
+        for name in ("first", "second"):
+            page.cluster.apply(builders.pod(name, cpu="5"))
+            page.cluster.advance("1m")
+        page.cluster.delete("Pod", "first")
         page.cluster.advance("1m")
+        browser.get(page.ui_url)
+        click(browser, "[aria-label='default/second: Running']")
+        until(browser, lambda: texts(browser, "#scores .chosen"))
+        assert texts(browser, "#scores p")[0] == "When it was scheduled, 1 of 2 nodes could take it."
+        assert "NodeResourcesFit: Insufficient cpu" in texts(browser, "#scores td")
+
+
+def test_a_node_of_a_dump_that_would_not_win_now_was_chosen_earlier(browser, tmp_path):
+    cluster = Cluster(1)
+    cluster.apply(builders.pod("early", cpu="1"), builders.pod("neighbour", cpu="4"))
+    cluster.run_until_converged().save(tmp_path / "saved.json")
+    with Page(0, dumps=(str(tmp_path / "saved.json"),)) as page:
         browser.get(page.ui_url)
         click(browser, "[aria-label='default/early: Running']")
         until(browser, lambda: texts(browser, "#scores .chosen"))
+        assert "explained as if it arrived now" in texts(browser, "#scores p")[0]
         assert not texts(browser, "#earlier")
         page.cluster.add_nodes(1)
         page.cluster.advance("1m")
@@ -320,6 +338,92 @@ def test_errors_are_plain_and_stay_after_a_reload(browser):
         until(browser, lambda: states_of_workloads(browser))
         assert texts(browser, "#applied.bad") == ["\n".join(lines)]
         assert texts(browser, "#error") == ["The number of replicas must be a whole number from 0 to 2,147,483,647."]
+
+
+def test_a_message_goes_when_it_is_no_longer_true_and_can_be_closed(browser):
+    def scale_too_far():
+        type_over(browser.find_element("css selector", "[aria-label='Replicas of web']"), "99999999999")
+        click(browser, "[aria-label='Scale web']")
+        assert texts(browser, "#error") != [""]
+
+    port = free_port()
+    with Page(1, ui_port=port) as page:
+        browser.get(page.ui_url)
+        click(browser, "#apply")
+        assert "The clock is paused" in texts(browser, "#applied")[0]
+        click(browser, "#pause")
+        assert texts(browser, "#applied") == ["Applied Deployment default/web."]
+        click(browser, "#pause")
+        scale_too_far()
+        send(browser, "#apply", builders.config_map())
+        assert texts(browser, "#error") == [""]
+        scale_too_far()
+        click(browser, "#close-error")
+        click(browser, "#close-applied")
+        browser.refresh()
+        until(browser, lambda: states_of_workloads(browser))
+        assert texts(browser, "#error, #applied") == ["", ""]
+        send(browser, "#apply", builders.config_map())
+    until(browser, lambda: "does not respond" in texts(browser, "#error")[0])
+    with Page(1, ui_port=port) as page:
+        browser.get(page.ui_url)  # only the fragment differs, so the page is not loaded again
+        until(browser, lambda: texts(browser, "#error, #applied") == ["", ""] and not texts(browser, "#workloads b"))
+
+
+def test_a_long_advance_shows_its_progress_and_pause_stops_it(browser):
+    """The kubelet rejects the Pods that do not fit, and the ReplicaSet replaces them without end."""
+    with Page(1) as page:
+        page.cluster.apply(builders.deployment("web", 6, cpu="2", pod={"nodeName": "node-1"}))
+        browser.get(page.ui_url)
+        before = until(browser, lambda: texts(browser, "#now")[0])
+        browser.find_element("css selector", "[data-advance='1h']").click()
+        until(browser, lambda: texts(browser, "#mode") == ["advancing"] and texts(browser, "#now")[0] > before)
+        assert texts(browser, "#pause:not([aria-disabled])") == ["Pause"]
+        click(browser, "#pause")
+        assert texts(browser, "#mode, #pause, #error") == ["paused", "Run", ""]
+        stopped = page.state()["now"]
+        assert stopped < "2026-01-01T01"
+        assert page.state()["now"] == stopped
+
+
+def test_the_tiles_name_the_workloads(browser):
+    template = builders.deployment("node-exporter")["spec"]
+    spec = {"selector": template["selector"], "template": template["template"]}
+    with Page(1) as page:
+        page.cluster.apply({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "node-exporter"}, "spec": spec})
+        page.cluster.apply(job("db-migration", {}), job("db-rollback", {}), builders.deployment("web-frontend"))
+        page.cluster.advance("1m")
+        browser.get(page.ui_url)
+        names = until(browser, lambda: texts(browser, "#nodes .pod"))
+        assert sorted(name.rpartition("-")[0] for name in names) == ["db-migration", "db-rollback", "node-exporter", "web-frontend"]
+
+
+def test_a_pods_panel_says_why_it_has_failed_or_has_no_scheduler(browser):
+    failing = job("failing", {"kubesim.dev/run-for": "1s", "kubesim.dev/exit-code": "3"}, backoffLimit=0)
+    with Page(1) as page:
+        page.cluster.apply(failing, builders.pod("foreign", schedulerName="other"))
+        page.cluster.advance("1m")
+        browser.get(page.ui_url)
+        click(browser, "#nodes .pod.Failed")
+        until(browser, lambda: "exited with code 3 (Error)" in texts(browser, "#pod-state")[0])
+        click(browser, "#waits .pod")
+        [wait] = (each.partition(" waits for ")[2] for each in texts(browser, "#waits p") if "foreign" in each)
+        until(browser, lambda: texts(browser, "#pod-state") == [f"Pending. It waits for {wait}"])
+        assert "no profile" not in texts(browser, "#scores")[0]
+
+
+def test_the_page_says_why_no_pod_of_a_failed_node_is_evicted(browser):
+    with Page(4) as page:
+        page.cluster.apply(builders.deployment("web", 4))
+        page.cluster.advance("1m")
+        browser.get(page.ui_url)
+        for number, hint in enumerate(["evicted 5 min later", "evicted 5 min later", "At least 55 %", "All nodes are down"], 1):
+            click(browser, f"[aria-label='Fail node-{number}']")
+            assert [hint in each for each in texts(browser, "#faults .note")] == [True] * number
+        click(browser, "[data-advance='6m']")
+        click(browser, "[data-advance='6m']")
+        assert all("All nodes are down" in each for each in texts(browser, "#faults .note"))
+        assert not texts(browser, "#nodes .pod.Terminating")
 
 
 def test_the_fault_of_a_manifest_is_named_while_the_quorum_is_lost(browser):

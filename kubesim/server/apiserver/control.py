@@ -4,6 +4,7 @@
 - ``POST /kubesim/time`` with ``{"time": "stepped"}`` pauses the clock, and with ``"real"`` lets it run.
 - ``POST /kubesim/advance`` with ``{"duration": "5m"}`` advances the clock. With ``"until": "Deployment web available"``, it stops early
   when that condition is true.
+- ``DELETE /kubesim/advance`` stops the advances without ``until`` that are in progress, and pauses the clock.
 - ``GET /kubesim/faults`` returns the active API faults, and a log of the requests that they affected.
 - ``POST /kubesim/faults`` adds faults. The body is one fault, a list of faults, ``{"random": {"rate": 0.1}}`` or a FaultScenario.
 - ``DELETE /kubesim/faults`` removes all faults, and ``DELETE /kubesim/faults/ID`` the API fault with that ``id``.
@@ -13,6 +14,7 @@
 RBAC must allow these paths, so by default only the administrator can use them. Faults do not apply to them.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -49,6 +51,7 @@ class Control:
         self._plane = plane
         self.are_programs_idle: Callable[[], bool] = lambda: True  # whether the user's controllers in this process have nothing to do
         self._clock = clock
+        self._advances: set[asyncio.Task[bool]] = set()  # those that can be stopped
         self.page: Callable[[str, Call], Awaitable[Object | None]] | None = None  # responds to a route of the page
         self.faults = faults
         self.add_faults, self.clear_faults = faults.add, faults.clear
@@ -59,6 +62,10 @@ class Control:
         try:
             if path == "advance" and call.method == "POST":
                 return await self._advance(_parse_body(call))
+            if path == "advance" and call.method == "DELETE":
+                for each in self._advances:
+                    each.cancel()
+                return self._set_mode({"time": "stepped"})
             if path == "time" and call.method == "GET":
                 return _json_response(self._time_fields())
             if path == "time" and call.method == "POST":
@@ -104,13 +111,25 @@ class Control:
             raise ValueError(f"duration is {document['duration']!r}; expected at most {ADVANCE_DAYS_MAX}d in one request")
         check_intact(self._clock.driver.kernel)
         if until is None:
-            await self._clock.advance(span_ns)
+            await self._advance_unless_stopped(span_ns)
             return _json_response(self._time_fields())
         kernel = self._clock.driver.kernel
         end_ns = kernel.now_ns + span_ns
         is_late = await self._let_controllers_react(until, end_ns, document.get("catch_up"))
         is_reached = not is_late and await self._clock.advance(max(end_ns - kernel.now_ns, 0), until)
         return _json_response(self._time_fields() | {"reached": is_reached})
+
+    async def _advance_unless_stopped(self, span_ns: int) -> None:
+        advance = asyncio.Task(self._clock.advance(span_ns), loop=asyncio.get_running_loop(), eager_start=True)
+        self._advances.add(advance)
+        try:
+            await advance
+        except asyncio.CancelledError:
+            if (request := asyncio.current_task()) and request.cancelling():  # the server is shutting down
+                raise
+            self._clock.wake()  # runs the remaining events of this instant
+        finally:
+            self._advances.discard(advance)
 
     async def _let_controllers_react(self, until: StateCondition, end_ns: int, option: bool | None) -> bool:
         """Apply the rule of all waits, with the request's ``catch_up`` as ``option``. Return whether ``until`` has missed ``end_ns``."""

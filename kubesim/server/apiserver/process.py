@@ -145,6 +145,8 @@ class Process:
             manifest = as_installed(load(*self._sources, render=render_for_cluster, recursive=flags.recursive))
         except ValueError as error:
             raise BadFlags(str(error)) from None
+        if flags.ui:
+            config = replace(config, keep_decisions=True)
         brings_storage_classes = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
         brings_storage_classes |= config.snapshot is not None and not config.snapshot.may_omit_kind("StorageClass")
         needs_storage = flags.default_storage_class and not brings_storage_classes

@@ -95,7 +95,7 @@ class Page:
             **views.workload_page(census, workload_start),
             "found_without_node": views.found_without_node(census, search),
             "outage": views.outage_of(self._cluster.parts),
-            "faults": views.active_faults(self._cluster),
+            "faults": views.active_faults(self._cluster, census),
             "control_plane": views.control_plane(self._cluster),
         }
 

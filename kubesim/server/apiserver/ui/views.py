@@ -1,6 +1,5 @@
 """What the page shows, as JSON values. Nothing here sends a request or changes the cluster."""
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
@@ -8,17 +7,18 @@ from itertools import islice
 from typing import NamedTuple
 
 from kubesim.api.conditions import conditions_of
-from kubesim.api.meta import controller_of, is_terminating, key_of, name_of
+from kubesim.api.meta import controller_of, is_terminating, key_of, labels_of, name_of
 from kubesim.api.resources import CPU, MEMORY, PODS, node_amounts, pod_requests
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.plane.assemble import LocalControlPlane
 from kubesim.cluster.plane.control_plane import ControlPlane
 from kubesim.cluster.plane.ha import HAControlPlane
 from kubesim.cluster.reports.inspection import explanation_of
+from kubesim.controllers.common.node_zones import UNHEALTHY_PERCENT, Zones
 from kubesim.faults.node_sets import named_nodes
 from kubesim.observe.flow import Step
 from kubesim.observe.summary import condition_is_true
-from kubesim.observe.waits import Wait, pod_reason
+from kubesim.observe.waits import Wait, failure_causes, pod_waits_for
 from kubesim.scheduler import Explanation
 from kubesim.scheduler.pending import PendingCause, describe_with_advice
 from kubesim.types import Object
@@ -29,8 +29,10 @@ NODE_PODS_MAX = 110
 SCORED_NODES_MAX, REJECTED_NODES_MAX = 8, 5
 WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps", "cronjobs.batch", "jobs.batch")
 BARE_WORKLOADS = ("replicasets.apps", "replicationcontrollers", "pods")  # these are listed only if they have no owner
-TEMPLATE_HASH = re.compile(r"-[a-z0-9]{8,10}(?=-[a-z0-9]{5}$)")  # in the name of a Deployment's Pod
 STOPPED = "Until that ends, nothing is stored, so no Pod is scheduled, replaced or deleted. The running containers go on."
+EVICTION = "A node becomes NotReady within a minute. By default, its Pods are evicted 5 min later."
+ALL_NODES_DOWN = "All nodes are down. Kubernetes then suspects the control plane's network, and evicts no Pod until a node is back."
+MOST_NODES_DOWN = f"At least {UNHEALTHY_PERCENT} % of this zone's nodes are down. Kubernetes then evicts no Pod from further nodes there."
 
 
 class Census(NamedTuple):
@@ -168,7 +170,9 @@ def _pod(pod: Object) -> Object:
 
 
 def _short_name(obj: Object) -> str:
-    return TEMPLATE_HASH.sub("", name_of(obj))
+    """Return an object's name without the hash of a Deployment's template."""
+    template_hash = labels_of(obj).get("pod-template-hash")
+    return name_of(obj).replace(f"-{template_hash}-", "-") if template_hash else name_of(obj)
 
 
 def _matches(obj: Object, search: str) -> bool:
@@ -194,28 +198,49 @@ def node_page(census: Census, search: str, start: int) -> Object:
 
 def _node(node: Object, census: Census, search: str) -> Object:
     """Return a node with its Pods. If a search has found the node only by some of its Pods, the others are just counted."""
-    spec, pods = node.get("spec") or {}, census.shown_on(node)
+    pods = census.shown_on(node)
     found = pods if _matches(node, search) else [pod for pod in pods if _matches(pod, search)]
     return {
         "name": name_of(node),
         "ready": condition_is_true(node, "Ready"),
         "zone": node["metadata"].get("labels", {}).get("topology.kubernetes.io/zone", ""),
-        "taints": [f"{taint['key'].removeprefix('node.kubernetes.io/')}:{taint['effect']}" for taint in spec.get("taints", ())],
+        "taints": _taints(node),
         "allocation": _allocation(node, census.pods.get(name_of(node), [])),
         "pods": [_pod(pod) for pod in found[:NODE_PODS_MAX]],
         "pod_count": len(pods),
     }
 
 
-def active_faults(cluster: Cluster) -> list[Object]:
-    """Return the faults that can be ended, with what each has hit."""
+def _taints(node: Object) -> list[str]:
+    taints = (node.get("spec") or {}).get("taints", ())
+    return [f"{taint['key'].removeprefix('node.kubernetes.io/')}:{taint['effect']}" for taint in taints]
+
+
+def active_faults(cluster: Cluster, census: Census) -> list[Object]:
+    """Return the faults that can be ended, with what each has hit, and what follows from the failure of a node."""
     faults = []
     for number, fault in cluster.faults.active().items():
         given = fault.parameters
         nodes = named_nodes(given) if given.keys() >= {"node", "nodes"} else []
         names = {name: given.get(name) or "" for name in ("host", "process", "component")}
         faults.append({"number": number, "kind": fault.kind.name, "nodes": nodes, **names})
+    if failures := [each for each in faults if each["kind"] == "fail-node"]:
+        hints = _eviction_hints(census.nodes, {name for each in failures for name in each["nodes"]})
+        for each in failures:
+            each["hint"] = next((hints[name] for name in each["nodes"] if name in hints), EVICTION)
     return faults
+
+
+def _eviction_hints(nodes: list[Object], failed: set[str]) -> dict[str, str]:
+    """Return why the node lifecycle controller will evict nothing, for those of the ``failed`` nodes to which that applies."""
+    zones = Zones()
+    for node in nodes:
+        zones.update_node(name_of(node), node, ready=condition_is_true(node, "Ready") and name_of(node) not in failed)
+    if zones.has_lost_all():
+        return dict.fromkeys(failed, ALL_NODES_DOWN)
+    # The Pods of a node that has its taint already are still evicted.
+    untainted = (name_of(node) for node in nodes if not any(each.endswith(":NoExecute") for each in _taints(node)))
+    return {name: MOST_NODES_DOWN for name in untainted if name in failed and zones.is_halted(name)}
 
 
 def outage_of(plane: ControlPlane) -> str:
@@ -264,25 +289,29 @@ def _host(plane: HAControlPlane, name: str) -> Object:
 def pod_details(cluster: Cluster, pod: Object, steps: list[Step], node: str) -> Object:
     """Return a Pod's state, the plugins' results for it, and its steps. ``node`` is one more node to show the results of."""
     owner = controller_of(pod)
+    engine = cluster.parts.scheduler.engine
+    kubelets = cluster.parts.kubelets
     details = {
         **_pod(pod),
         "node": pod["spec"].get("nodeName", ""),
         "owner": f"{owner['kind']} {owner['name']}" if owner else "",
-        "waits_for": pod_reason(pod, cluster.parts.kubelets.config.volume_plugins),
+        "waits_for": pod_waits_for(pod, cluster.objects, kubelets.config.volume_plugins, engine.frameworks, kubelets.waiting()),
+        "failure": "; ".join(failure_causes(pod["status"])) if pod["status"].get("phase") == "Failed" else "",
         "steps": [step.as_dict() for step in steps],
     }
-    engine = cluster.parts.scheduler.engine
+    if (scheduler := pod["spec"]["schedulerName"]) not in engine.profile_set:
+        return details | {"error": f'There are no results, since the Pod names the scheduler "{scheduler}".'}
     try:
         explanation = explanation_of(cluster.parts, pod)
-    except ValueError as error:  # the Pod names another scheduler
+    except ValueError as error:  # the scheduler cannot read the Pod
         return details | {"error": str(error)}
     if explanation.note and not explanation.feasible_count and not explanation.message:  # no node has a result
         return details | {"error": explanation.note}
     causes = [] if details["node"] else explanation.causes()
     advice = _diagnosis(causes, "It", owner["kind"] if owner else "Pod")
-    if diagnosis := f"{explanation.note} {advice}".strip():
+    if diagnosis := "" if details["node"] else f"{explanation.note} {advice}".strip():
         details["diagnosis"] = diagnosis
-    filters = engine.filters.names(pod["spec"]["schedulerName"])
+    filters = engine.filters.names(scheduler)
     return details | {"filters": filters, **_plugin_results(explanation, node)}
 
 
@@ -290,7 +319,7 @@ def _chosen_earlier(explanation: Explanation, rows: list[Object]) -> str:
     """Explain why today's results differ from the choice of a Pod's node. Return "" if that node would still win."""
     totals = {row["node"]: row["total"] for row in rows if "total" in row}
     node = explanation.bound_to
-    if not node or (node in totals and totals[node] == max(totals.values())):
+    if not node or explanation.as_of == "decision" or (node in totals and totals[node] == max(totals.values())):
         return ""
     today = f"{max(totals, key=totals.__getitem__)} would win" if totals else "no node would take it"
     return (
@@ -314,10 +343,13 @@ def _plugin_results(explanation: Explanation, node: str) -> Object:
         else:
             rows.append({"node": name, "plugin": first, "reason": ", ".join(second.reasons)})
     is_other_node = node not in ("", unknown, explanation.bound_to)
+    comparison = explanation.comparison(versus=node if is_other_node else None)
     return {
         "plugins": explanation.plugins,
         "feasible": explanation.feasible_count,
-        "why": explanation.comparison(versus=node if is_other_node else None),
+        "node_count": explanation.node_count,
+        "summary": " ".join(filter(None, [explanation.summary(), explanation.bound_to and explanation.note])),
+        "why": ". ".join(dict.fromkeys(filter(None, [explanation.preemption(), comparison]))),
         "chosen_earlier": _chosen_earlier(explanation, rows),
         "rows": rows,
         "unknown_node": unknown,

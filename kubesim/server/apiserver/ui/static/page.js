@@ -1,6 +1,7 @@
 // The live page of `kubesim serve --ui`. It polls the server, and builds all content from text nodes, so no name can become markup.
 
 const POLL_MS = 500;
+const CLOCK_POLL_MS = 200; // during an advance
 const IDLE_FACTOR = 4; // wait at least this many times as long as a poll took, so that the cluster gets most of the server's time
 const NAMED_PODS_MAX = 8; // a node that shows more Pods draws them as plain tiles
 const $ = (id) => document.getElementById(id);
@@ -12,6 +13,8 @@ let selected = JSON.parse(sessionStorage.getItem("selected")); // the namespace 
 let start = 0; // the position of the first node that is shown
 let workloadStart = 0; // and that of the first workload
 let isBusy = false; // whether an action waits for its answer
+let isAdvancing = false; // whether that action moves the clock; Pause then stops it
+let pollError = "";
 let polls = 0;
 let lastPoll = null; // the promise of the poll that began last
 let tiles = null; // the geometry of the map
@@ -21,10 +24,17 @@ let tiles = null; // the geometry of the map
 function takeToken() {
   const token = new URLSearchParams(location.hash.slice(1)).get("token");
   if (token) {
-    if (token !== sessionStorage.getItem("token")) sessionStorage.removeItem("results"); // they are of another cluster
+    if (token !== sessionStorage.getItem("token")) forgetCluster();
     sessionStorage.setItem("token", token);
     history.replaceState(null, "", "/");
   }
+}
+
+// The results and the selection are of another cluster, as after a restart of the server.
+function forgetCluster() {
+  showResults({ error: "", lines: [] });
+  selected = null;
+  sessionStorage.removeItem("selected");
 }
 
 async function request(method, path, body) {
@@ -32,34 +42,42 @@ async function request(method, path, body) {
   const response = await fetch(path, { method, headers, body: typeof body === "string" ? body : JSON.stringify(body) }).catch(() => {
     throw new Error("The server does not respond. Is kubesim serve still running?");
   });
-  if (response.status === 401) throw new Error("Open the whole address that kubesim serve printed, with its token.");
-  const result = await response.json();
+  const result = response.status === 401 ? { message: "Open the whole address that kubesim serve printed, with its token." } : await response.json();
   if (!response.ok) throw Object.assign(new Error(result.message), { status: response.status });
   return result;
 }
 
 const read = (route, query) => request("GET", `/kubesim/ui/${route}?${new URLSearchParams(query)}`);
 
-function showError(source, message) {
-  if (message || $("error").dataset.source === source) {
-    $("error").textContent = message;
-    $("error").dataset.source = source;
-  }
-}
-
 // The results of the last actions are kept in the session, so that a reload shows them again.
+const storedResults = () => ({ error: "", lines: [], ...JSON.parse(sessionStorage.getItem("results")) });
+
 function showResults(changes) {
-  const results = { error: "", lines: [], ...JSON.parse(sessionStorage.getItem("results")), ...changes };
+  const results = { ...storedResults(), ...changes };
   sessionStorage.setItem("results", JSON.stringify(results));
-  showError("action", results.error);
+  show("error", pollError || results.error ? document.createTextNode(pollError || results.error) : null);
+  $("close-error").hidden = Boolean(pollError); // it would come back with the next poll
   show("applied", results.lines.map(({ text, has_failed }, index) => h("span", { class: has_failed && "bad" }, index > 0 && "\n", text)));
   $("applied").classList.toggle("bad", results.lines.length > 0 && results.lines.every((line) => line.has_failed));
+}
+
+// Drop the messages that a successful poll shows to be untrue. A line with `paused_at` holds only while the clock stays there.
+function dropOutdatedResults() {
+  const { error, lines } = storedResults();
+  const isPausedAt = (time) => state.time === "stepped" && state.now <= time;
+  const changes = {
+    error: error === pollError ? "" : error,
+    lines: lines.filter((line) => line.text !== pollError && (!line.paused_at || isPausedAt(line.paused_at))),
+  };
+  pollError = "";
+  showResults(changes);
 }
 
 // Run one action at a time. The buttons wait until the page shows its effect.
 async function exclusively(action) {
   if (isBusy) return;
   setBusy(true);
+  showResults({ error: "" });
   await action();
   await refresh();
   setBusy(false);
@@ -69,28 +87,56 @@ function setBusy(value) {
   isBusy = value;
   document.body.classList.toggle("busy", isBusy);
   // A disabled button would lose the focus.
-  for (const each of document.querySelectorAll("button:not(.pod, #close, .pager *)")) each.ariaDisabled = isBusy ? "true" : null;
+  for (const each of document.querySelectorAll("button:not(.pod, #close, .pager *, .message *)")) each.ariaDisabled = isBusy ? "true" : null;
+  if (isAdvancing) $("pause").ariaDisabled = null;
 }
 
 // Return the server's lines about a request, or its error as one line.
 async function linesOf(method, path, body) {
   try {
-    const { outcomes = [], warnings = [] } = await request(method, path, body);
-    return [...outcomes, ...warnings.map((text) => ({ text: `Warning: ${text}` }))];
+    const { outcomes = [], warnings = [], time, now } = await request(method, path, body);
+    const needsTime = time === "stepped" && outcomes.some((line) => !line.has_failed);
+    const hint = needsTime ? [{ text: "The clock is paused: advance it to see what follows.", paused_at: now }] : [];
+    return [...outcomes, ...warnings.map((text) => ({ text: `Warning: ${text}` })), ...hint];
   } catch (error) {
     return [{ text: error.message, has_failed: true }];
   }
 }
 
-function act(method, path, body) {
+async function sendAndShowError(method, path, body) {
+  const lines = await linesOf(method, path, body);
+  showResults({ error: lines.find((line) => line.has_failed)?.text ?? "" });
+}
+
+const act = (method, path, body) => exclusively(() => sendAndShowError(method, path, body));
+
+// An advance of a busy cluster can take long, and so can a poll of it. So the clock has a poll of its own meanwhile.
+function advance(duration) {
   return exclusively(async () => {
-    showResults({ error: "" });
-    const lines = await linesOf(method, path, body);
-    showResults({ error: lines.find((line) => line.has_failed)?.text ?? "" });
+    const timer = setInterval(async () => {
+      const clock = await request("GET", "/kubesim/time").catch(() => null);
+      if (clock && isAdvancing) showClock(clock);
+    }, CLOCK_POLL_MS);
+    isAdvancing = true;
+    setBusy(true);
+    await sendAndShowError("POST", "/kubesim/advance", { duration });
+    isAdvancing = false;
+    clearInterval(timer);
   });
 }
 
-const remove = (apiVersion, kind, { namespace, name }) => act("POST", "/kubesim/ui/delete", { apiVersion, kind, metadata: { namespace, name } });
+function pauseOrRun() {
+  if (isAdvancing) return sendAndShowError("DELETE", "/kubesim/advance");
+  return act("POST", "/kubesim/time", { time: state?.time === "stepped" ? "real" : "stepped" });
+}
+
+function remove(apiVersion, kind, { namespace, name }) {
+  return exclusively(() => {
+    showResults({ lines: storedResults().lines.filter((line) => line.has_failed) }); // "Applied" may be about this object
+    return sendAndShowError("POST", "/kubesim/ui/delete", { apiVersion, kind, metadata: { namespace, name } });
+  });
+}
+
 const inject = (fault) => act("POST", "/kubesim/faults", fault);
 const endFault = (fault) => act("DELETE", `/kubesim/faults/active/${fault.number}`);
 
@@ -113,10 +159,12 @@ async function readAndShow(poll) {
     showCluster();
     showPod(pod);
     setBusy(isBusy); // for the new buttons
+    dropOutdatedResults();
     if (!focused.checkVisibility()) focusNear(section);
-    showError("poll", "");
   } catch (error) {
-    showError("poll", error.message);
+    pollError = error.message;
+    if (error.status === 401) forgetCluster();
+    showResults({});
   }
 }
 
@@ -205,13 +253,17 @@ async function select(pod) {
 
 // ---- the cluster
 
+function showClock({ now, time }) {
+  $("now").textContent = `${now.slice(0, 10)} ${now.slice(11, 19)} UTC`;
+  $("mode").textContent = isAdvancing ? "advancing" : { stepped: "paused", auto: "moved by clients", real: `running ×${state.scale}` }[time];
+  $("pause").textContent = time === "stepped" && !isAdvancing ? "Run" : "Pause";
+}
+
 function showCluster() {
   const { nodes, ready, bound, pending, ended } = state.counts;
   $("counts").textContent = `${count(ready)} of ${plural(nodes, "node")} ready · ${plural(bound, "Pod")} on nodes · ${count(pending)} pending`;
   if (ended) $("counts").textContent += ` · ${count(ended)} ended`;
-  $("now").textContent = `${state.now.slice(0, 10)} ${state.now.slice(11, 19)} UTC`;
-  $("mode").textContent = { stepped: "paused", auto: "moved by clients", real: `running ×${state.scale}` }[state.time];
-  $("pause").textContent = state.time === "stepped" ? "Run" : "Pause";
+  showClock(state);
   show("outage", state.outage && h("span", {}, state.outage)); // an equal text is not announced again
   showControlPlane(state.control_plane);
   showNodes(state.nodes);
@@ -226,7 +278,7 @@ function showCluster() {
 
 function faultRow(fault) {
   const text = [fault.kind, ...fault.nodes.slice(0, 5), fault.host, fault.process, fault.component].filter(Boolean).join(" ");
-  const hint = fault.kind === "fail-node" && note("A node becomes NotReady within a minute. By default, its Pods are evicted 5 min later.");
+  const hint = fault.hint && note(fault.hint);
   const end = button("End", `End ${text}`, () => endFault(fault));
   return h("div", { class: "row", "data-key": fault.number }, h("div", { class: "grow" }, text, hint), end);
 }
@@ -362,7 +414,7 @@ function showPod(pod) {
   }
   const place = `${pod.state}${pod.node && ` on ${pod.node}`}${pod.owner && `, owned by ${pod.owner}`}.`;
   const waits = pod.waits_for && `It waits for ${pod.waits_for}`;
-  $("pod-state").textContent = [place, pod.diagnosis ?? waits].filter(Boolean).join(" ");
+  $("pod-state").textContent = [place, pod.failure && `Reason: ${pod.failure}.`, pod.diagnosis ?? waits].filter(Boolean).join(" ");
   show("scores", Boolean(pod.diagnosis && waits) && note(waits), pod.error ? note(pod.error) : scores(pod));
   show("steps", pod.steps.length ? steps(pod.steps) : note("This Pod is older than the writes that the page has seen."));
 }
@@ -377,13 +429,12 @@ function scores(pod) {
       : h("td", { class: "bad", colspan: plugins.length + 2 }, `${row.plugin}: ${row.reason}`);
     return h("tr", { class: row.node === pod.node && "chosen" }, h("td", { class: "name" }, row.node), results);
   });
-  const summary = `${count(pod.feasible)} of ${plural(state.counts.nodes, "node")} can take it${pod.node && ", if it were scheduled again now"}.`;
   return [
     pod.chosen_earlier && h("p", { id: "earlier" }, pod.chosen_earlier),
-    h("p", {}, summary, pod.why && ` ${pod.why}.`),
-    pod.unknown_node && h("p", { class: "bad" }, `The scheduler knows no node ${pod.unknown_node}.`),
+    h("p", {}, pod.summary, pod.why && ` ${pod.why}.`),
+    pod.unknown_node && h("p", { class: "bad" }, `There are no results for the node ${pod.unknown_node}.`),
     table(head, rows),
-    ...(pod.rows.length < state.counts.nodes ? pod.rejections : []).map(
+    ...(pod.rows.length < pod.node_count ? pod.rejections : []).map(
       ([nodes, plugin, reason]) => note(`${plugin} rejects ${plural(nodes, "node")}: ${reason}.`)),
     note(`Scores include their weights. The filters run in this order, until one rejects the node: ${pod.filters.join(", ")}.`),
   ];
@@ -409,11 +460,16 @@ async function sendManifest(route) {
     const lines = await linesOf("POST", `/kubesim/ui/${route}`, $("manifest").value);
     // The box shows only the first lines of a long manifest, so the failures come first.
     lines.sort((one, other) => Boolean(other.has_failed) - Boolean(one.has_failed));
-    const needsTime = state?.time === "stepped" && lines.some((line) => !line.has_failed);
-    showResults({ lines: needsTime ? [...lines, { text: "The clock is paused: advance it to see what follows." }] : lines });
+    showResults({ lines });
   });
   $("applied").scrollTop = 0;
   $("applied").scrollIntoView({ block: "nearest" }); // after the refresh, since new workloads push it down
+}
+
+function closeMessage(changes) {
+  const section = document.activeElement.closest("section");
+  showResults(changes);
+  focusNear(section);
 }
 
 // After the first click of a double-click, another workload or the opposite action may lie under the pointer.
@@ -433,9 +489,11 @@ new ResizeObserver(measureHeader).observe(document.querySelector("header"));
 document.addEventListener("click", ignoreSecondClick, { capture: true });
 $("manifest").value = sessionStorage.getItem("manifest") ?? $("manifest").value;
 $("manifest").oninput = () => sessionStorage.setItem("manifest", $("manifest").value);
-$("pause").onclick = () => act("POST", "/kubesim/time", { time: state?.time === "stepped" ? "real" : "stepped" });
+$("pause").onclick = pauseOrRun;
+$("close-error").onclick = () => closeMessage({ error: "" });
+$("close-applied").onclick = () => closeMessage({ lines: [] });
 for (const step of document.querySelectorAll("[data-advance]")) {
-  step.onclick = () => act("POST", "/kubesim/advance", { duration: step.dataset.advance });
+  step.onclick = () => advance(step.dataset.advance);
 }
 $("search").oninput = () => showFrom(0);
 $("versus").onchange = $("versus").onsearch = refresh;
