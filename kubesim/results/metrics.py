@@ -26,6 +26,7 @@ class Basis(NamedTuple):
 
     equal: tuple[str, ...]  # the totals of a run that must be equal, as fields of ``studies.compare.totals.Totals``
     diluted_by: tuple[str, ...] = ()  # metrics that enlarge what a mean is taken over, and so lower it without any gain
+    is_two_sided: bool = False  # whether a difference in those may move the mean either way, so that neither side wins
 
 
 ALL_JOBS = Basis(("given",))  # a count of what was not done
@@ -111,7 +112,7 @@ METRICS = {
 RESOURCE_METRICS = {  # utilisation has no better side, since lost work, slow nodes and too few nodes all raise it
     "utilisation": Metric("mean {} utilisation", percent, NEITHER),
     "peak": Metric("peak {} utilisation", percent, NEITHER),
-    "fragmentation": Metric("{} fragmentation", percent, LOWER, RUN_TIME),
+    "fragmentation": Metric("{} fragmentation", percent, LOWER, RUN_TIME._replace(is_two_sided=True)),
 }
 
 

@@ -126,15 +126,29 @@ def test_long_words_do_not_push_the_numbers_of_a_table_off_a_phone(phone, tmp_pa
     log_of(phone, "performance")
 
 
-@pytest.mark.parametrize("variant_count", [2, 5])
+# The values that neither stand alone under their heading nor show it.
+UNNAMED_CELLS = """
+    const left = (each) => each.getBoundingClientRect().left;
+    const sharesColumn = (cell) => [...cell.parentElement.cells].slice(1).some((other) => other !== cell && left(other) === left(cell));
+    const isUnnamed = (cell) => sharesColumn(cell) && getComputedStyle(cell, "::before").content === "none";
+    return [...document.querySelectorAll("td:not(:first-child)")].filter(isUnnamed).map((each) => each.textContent);
+"""
+BAR_NUMBER_HEIGHTS = "return [...document.querySelectorAll('.bartext')].map((each) => each.getBoundingClientRect().height)"
+
+
+@pytest.mark.parametrize("variant_count", [2, 4, 5])
 def test_a_comparison_names_its_sides_and_shows_all_numbers_on_a_phone(phone, tmp_path, variant_count):
     variants = {f"{count} nodes": {"nodes": count} for count in range(1, variant_count + 1)}
     (tmp_path / "report.html").write_text(compare(variants, trace=TRACE, limit=6, seeds=2, workers="serial").report().render(), "utf-8")
     phone.get((tmp_path / "report.html").as_uri())
     assert phone.title.startswith("kubesim compare: 1 nodes versus 2 nodes")
     assert cut_off(phone, "main > section :is(th, td, small)") == []
-    assert scrolling_tables(phone, "main > section .table") == []
     WebDriverWait(phone, 120).until(lambda _: phone.execute_script("return document.body.dataset.charts"))
+    phone.execute_script("for (const each of document.querySelectorAll('main > details')) each.open = true")
+    assert scrolling_tables(phone, "main .table") == []
+    assert phone.execute_script(UNNAMED_CELLS) == []
+    heights = WebDriverWait(phone, 120).until(lambda _: phone.execute_script(BAR_NUMBER_HEIGHTS))
+    assert min(heights) >= 11
     log_of(phone, "performance")
 
 

@@ -365,3 +365,12 @@ def test_the_answer_names_saved_nodes_before_fragmentation():
     web = builders.deployment("web", 24, cpu="1", memory="1Gi")
     answer = compare(variants, manifests=[web], nodes=4, seeds=2).answer()
     assert "better in mean nodes in use (3 against 4), but worse in memory fragmentation" in answer
+
+
+def test_a_gain_and_a_loss_in_fragmentation_are_judged_alike():
+    """Backfilling shortens the run. One resource is then stranded less, and the other more."""
+    comparison = kubesim.compare({"fifo": {"queue": "fifo"}, "backfill": {"queue": "backfill"}}, generate=1000, seeds=3, workers="serial")
+    verdicts = {row["verdict"] for row in comparison.table if row["metric"].endswith("_fragmentation") and row["variant"] == "backfill"}
+    assert "higher" in verdicts
+    assert verdicts.isdisjoint({"better", "worse"})
+    assert "neither a gain nor a loss" in comparison.report().render()

@@ -18,6 +18,14 @@ function turnUpright([map], layout) {
   layout.height = 100 + Math.min(40 * map.z.length, 720);
 }
 
+// Plotly shrinks a bar's number to the width of the bar. Horizontal bars can be as thick as their numbers need.
+function turnSideways(bars, layout) {
+  for (const each of bars) Object.assign(each, { x: each.y, y: each.x, orientation: "h", hoverinfo: "x+name", constraintext: "none" });
+  [layout.xaxis, layout.yaxis] = [layout.yaxis, { ...layout.xaxis, autorange: "reversed" }];
+  const height = 120 + bars[0].y.length * (8 + 15 * bars.length);
+  Object.assign(layout, { height, hovermode: "y unified", legend: {}, margin: { r: 45 } });
+}
+
 // Plotly's own buttons do not wrap, and the keyboard does not reach them.
 function showViewButtons(chart, views) {
   const group = Object.assign(document.createElement("div"), { className: "views" });
@@ -39,6 +47,7 @@ async function draw(chart) {
     showViewButtons(chart, layout.updatemenus.pop().buttons);
     layout.margin.b = 10;
   }
+  if (isNarrow && data[0]?.type === "bar" && !data[0].orientation) turnSideways(data, layout);
   chart.style.height = `${layout.height ?? template.layout.height}px`;
   await Plotly.newPlot(chart, data, { ...layout, template }, { responsive: true, displayModeBar: false });
   const download = chart.parentElement.querySelector("button");

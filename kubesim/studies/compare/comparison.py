@@ -50,7 +50,7 @@ class Comparison:
     - The winner left more core-seconds or GPU-seconds of work undone, for example by keeping a long-running job pending.
     - The variants have different fault scenarios, and the winner has more or longer faults. Faults may lower a metric, as when fewer nodes
       are in use because some are down.
-    - The winner's mean is taken over a longer run, or over more attempts to run the jobs.
+    - The winner's mean is taken over a longer run, or over more attempts to run the jobs. For fragmentation, either mean is.
 
     Attributes:
         variants: The names of the variants; the first is the baseline.

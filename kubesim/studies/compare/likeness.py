@@ -7,7 +7,8 @@ that must be ``equal`` for two of its values to be comparable. A verdict on a me
 1. With every seed, those totals are equal in both variants. Otherwise the verdict is "not comparable". For example, a mean completion time
    needs the same jobs to have ended.
 2. The winner has no unfair advantage: it has not left more work undone, was not given more faults, and its mean is not *diluted*, that is,
-   taken over more attempts or more time. Otherwise "better" or "worse" becomes the neutral "lower" or "higher".
+   taken over more attempts or more time. Otherwise "better" or "worse" becomes the neutral "lower" or "higher". A longer run can
+   raise or lower fragmentation, so there a gain and a loss both stay neutral, whichever run is longer.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -93,7 +94,7 @@ class Likeness:
         if verdict not in ("better", "worse"):
             return verdict
         winner, loser = (self.variant, self.baseline) if verdict == "better" else (self.baseline, self.variant)
-        is_diluted = any(winner.has_more(loser, each) for each in basis.diluted_by)
+        is_diluted = any(winner.has_more(loser, each) or (basis.is_two_sided and loser.has_more(winner, each)) for each in basis.diluted_by)
         may_be_due_to_harm = winner.falls_short(loser) or winner.was_given_more_faults(loser)
         if is_comparable and not is_diluted and not may_be_due_to_harm:
             return verdict

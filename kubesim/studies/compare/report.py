@@ -33,6 +33,10 @@ OVERVIEW_METRICS_MAX = 4
 NO_SPREAD = "no spread"  # stands in a cell in place of the confidence interval
 VARYING_OPTIONS = f"{spell_option('--slice')} and {spell_option('--shuffle-nodes')}"
 NO_SPREAD_NOTE = f'"{NO_SPREAD}": no seed varies this metric, so it has no interval; {VARYING_OPTIONS} vary the input.'
+NEUTRAL_NOTE = (
+    '"higher" and "lower" mark a clear difference that is neither a gain nor a loss: the metric has no better side, '
+    "or the variants ran for different times, or did different work."
+)
 
 
 def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: int) -> list[Section]:
@@ -59,6 +63,8 @@ def _metrics_table(title: str, rows_by_metric: Mapping[str, list[Row]], names: l
     text += "and the paired 95 % confidence interval of that difference, or of the ratio (×)."
     if any(_has_no_spread(row) for rows in rows_by_metric.values() for row in rows):
         text += f" {NO_SPREAD_NOTE}"
+    if any(row["verdict"] in ("higher", "lower") for rows in rows_by_metric.values() for row in rows):
+        text += f" {NEUTRAL_NOTE}"
     return Section(title, ("metric", *names), [(label, *each) for label, each in cells.items()], text)
 
 
