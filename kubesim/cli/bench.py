@@ -42,8 +42,7 @@ Row = dict[str, Any]  # the measurements of one workload, as ``--json`` prints t
 
 @click.group()
 def bench() -> None:
-    """Measure parts of kubesim.
-
+    """
     \b
     Example:
       kubesim bench scheduling

@@ -9,9 +9,7 @@ import click
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print them as one JSON List.")
 def definitions(as_json: bool) -> None:
-    """Print the CustomResourceDefinitions of Behaviors, Stages and volume snapshots as YAML.
-
-    "kubesim run" and Cluster.apply install them on first use. Apply them yourself before you create such objects with kubectl.
+    """ "kubesim run" and Cluster.apply install them on first use. Apply them yourself before you create such objects with kubectl.
 
     \b
     Example:

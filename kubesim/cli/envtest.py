@@ -38,9 +38,7 @@ nodes_option = click.option(
 @click.option("--dir", "folder", type=click.Path(file_okay=False, path_type=Path), help="Where to write.  [default: in ~/.cache/kubesim]")
 @click.option("--json", "as_json", is_flag=True, help="Print the folder as JSON.")
 def envtest(garbage_collection: bool, nodes: int | None, folder: Path | None, as_json: bool) -> None:
-    """Run the envtest suite of a Go operator on kubesim.
-
-    Writes stand-ins for etcd and kube-apiserver, and prints their folder. By default only the apiserver runs, as in envtest.
+    """Writes stand-ins for etcd and kube-apiserver, and prints their folder. By default only the apiserver runs, as in envtest.
 
     \b
     Example:

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from kubesim._lazy import preload
 from kubesim.cli.errors import BadInput
 from kubesim.cli.options import bad_input, manifests_argument
 from kubesim.cli.reporting import print_json, print_report, report_option, write_report
@@ -33,9 +34,7 @@ def explain(
     report: str | None,
     **common: Any,
 ) -> None:
-    """Show why the scheduler puts POD on its node, or on none; or why an autoscaler keeps a node.
-
-    The MANIFESTs are applied and run as with "kubesim run". POD is "name", "namespace/name", or the start of a name up to a dash:
+    """The MANIFESTs are applied and run as with "kubesim run". POD is "name", "namespace/name", or the start of a name up to a dash:
     "web" is the first Pod of the Deployment web, a pending one if there is any. A Pod that has a node gets its decision as it
     was made; one from a dump is explained as if it arrived now.
     With --autoscaler, a pending Pod's answer says why no node comes for it.
@@ -47,6 +46,7 @@ def explain(
       kubesim explain shop/postgres-0 --from examples/whatif/cluster.json
       kubesim explain node/data-a-1 --from examples/whatif/cluster.json --autoscaler karpenter
     """
+    preload("kubesim.cluster.cluster")
     from kubesim.cluster.plane.autoscaling import why_no_node
     from kubesim.cluster.reports.preemption_report import preemptions_of, with_preemptions
     from kubesim.drive.session import infrequent_gc

@@ -54,9 +54,7 @@ def seconds(value: object) -> float:
 def explore(
     scenario: str, command: tuple[str, ...], tries_edits: bool, timeout: float, patience: float, as_json: bool, **options: Any
 ) -> int:
-    """Find bugs in an operator written in any language.
-
-    Starts COMMAND with KUBECONFIG set and runs SCENARIO: an Exploration, or files and folders of manifests. With --edits, each edit of a
+    """Starts COMMAND with KUBECONFIG set and runs SCENARIO: an Exploration, or files and folders of manifests. With --edits, each edit of a
     sample must end as a new object does, and the order in which objects come and go should not matter. Otherwise a fault is tried at
     each of the operator's requests and watch events. The exit status is 1 if a run fails a check, and 2 without a verdict.
 

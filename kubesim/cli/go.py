@@ -17,8 +17,7 @@ go_arguments = click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 
 @click.group()
 def go() -> None:
-    """Build or test a Go operator on the virtual clock.
-
+    """
     \b
     Example:
       kubesim go build -o manager ./cmd

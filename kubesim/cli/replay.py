@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kubesim._lazy import preload
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
 from kubesim.cli.progress import ReplayProgress, status_text
@@ -33,9 +34,7 @@ CAUSES_MAX, OWNERS_MAX = 5, 10  # rows in the tables of waiting causes and of jo
 def replay(
     trace: str | None, generate: int | None, as_json: bool, output: str | None, table_format: str, report: str | None, **inputs: Any
 ) -> None:
-    """Replay a trace of Pods: waits, makespan and allocation over time.
-
-    TRACE is a table with the columns arrival, duration, cpu and memory, a public trace as it is published (SWF, sacct, Batsim, Helios,
+    """TRACE is a table with the columns arrival, duration, cpu and memory, a public trace as it is published (SWF, sacct, Batsim, Helios,
     Philly, Alibaba, Google, Azure), or a folder with one and its nodes. See docs/guides/replay.md.
 
     \b
@@ -54,6 +53,7 @@ def replay(
     if (trace is None) == (generate is None):
         raise BadInput("expected either a TRACE or --generate N")
     shared.check_output(output, table_format)
+    preload("kubesim.studies.replay.start")
     from kubesim.drive.session import infrequent_gc
     from kubesim.studies.configuration import configure_run
     from kubesim.studies.replay.start import start_run

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from kubesim._lazy import preload
 from kubesim.cli.options import json_option
 from kubesim.cli.reporting import print_json, print_report
 
@@ -19,15 +20,14 @@ Row = dict[str, Any]
 @click.option("--list", "only_list", is_flag=True, help="List the scenarios without running them.")
 @json_option
 def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
-    """Reproduce known Kubernetes bugs and check that they are detected.
-
-    Each scenario runs twice: its invariant must fail with the bug and hold without it. NAMES selects scenarios; the default is all.
+    """Each scenario runs twice: its invariant must fail with the bug and hold without it. NAMES selects scenarios; the default is all.
 
     \b
     Example:
       kubesim scenarios --list
       kubesim scenarios k8s-129795 k8s-93374
     """
+    preload("kubesim.selftest.bugs")
     from kubesim.selftest.bugs import find_scenarios
 
     known = find_scenarios()

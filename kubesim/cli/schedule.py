@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from kubesim._lazy import preload
 from kubesim.cli.errors import BadInput
 from kubesim.cli.options import gates_option, release_argument, version_option
 from kubesim.cli.reporting import print_warnings
@@ -21,9 +22,7 @@ _JSON_LINE = re.compile(r'^\{ *".*\} *$', re.MULTILINE)  # a line with a whole J
 @gates_option
 @click.option("--json", is_flag=True, expose_value=False, help="Print JSON, as is the default.")
 def schedule(path: str) -> None:
-    """Run only the scheduler on scenarios of nodes and Pods.
-
-    Prints one line of JSON for each scenario, with every pending Pod's node, scores, rejections, preemption and volume bindings.
+    """Prints one line of JSON for each scenario, with every pending Pod's node, scores, rejections, preemption and volume bindings.
     Invalid scenarios are reported at the end and do not stop the others.
 
     \b
@@ -32,6 +31,7 @@ def schedule(path: str) -> None:
     """
     import orjson
 
+    preload("kubesim.scheduler.scenarios")
     from kubesim.scheduler.scenarios import ignored_fields, run_scenario
 
     release = release_argument()

@@ -18,9 +18,7 @@ from kubesim.cli.reporting import print_error, print_json, print_warnings
 def snapshot(
     output: str, kubeconfig: str | None, context: str | None, kubectl: str, include: tuple[str, ...], keep_values: bool, as_json: bool
 ) -> None:
-    """Dump your cluster through kubectl, for the --from option of other commands.
-
-    Only "kubectl get" is run, and Secrets are not read. The dump keeps what a simulation reads, such as names, labels, images and
+    """Only "kubectl get" is run, and Secrets are not read. The dump keeps what a simulation reads, such as names, labels, images and
     addresses. Other text is blanked: env and ConfigMap values, commands, most annotations. A kind that you may not list is a warning.
 
     \b

@@ -57,9 +57,7 @@ timeout_option = click.option(
 @input_options
 @common_options
 def preflight(manifests: tuple[str, ...], accept: tuple[str, ...], accept_file: str | None, **options: Any) -> int:
-    """Check a cluster or manifests before an upgrade.
-
-    Simulates a rolling upgrade of the nodes, and then a rollout of each workload. Lists what blocks and what goes down, the worst first,
+    """Simulates a rolling upgrade of the nodes, and then a rollout of each workload. Lists what blocks and what goes down, the worst first,
     each with the object and field to change. A workload that no dump shows gets the worst placement that it allows. Without nodes or a
     dump, large nodes are made up. Exits with 1 if there is a problem that is not accepted.
 
@@ -88,9 +86,7 @@ def preflight(manifests: tuple[str, ...], accept: tuple[str, ...], accept_file: 
 @input_options
 @common_options
 def capacity(manifests: tuple[str, ...], **options: Any) -> int:
-    """Count how many more of a Pod, a workload or a mix fit.
-
-    For one Pod or workload the answer is in Pods; for several, in complete sets of all their replicas.
+    """For one Pod or workload the answer is in Pods; for several, in complete sets of all their replicas.
 
     \b
     Examples:
@@ -113,9 +109,7 @@ def capacity(manifests: tuple[str, ...], **options: Any) -> int:
 @input_options
 @common_options
 def drain(arguments: tuple[str, ...], **options: Any) -> int:
-    """Show what draining nodes would break.
-
-    Any MANIFEST is applied first. The answer names the field to change for each harmed workload.
+    """Any MANIFEST is applied first. The answer names the field to change for each harmed workload.
     Exits with 1 if the drain never ends, a Pod returns to the node, or a workload or Service does not recover.
 
     \b
@@ -140,9 +134,7 @@ def drain(arguments: tuple[str, ...], **options: Any) -> int:
 @input_options
 @common_options
 def outage(arguments: tuple[str, ...], **options: Any) -> int:
-    """Show what the sudden loss of nodes would break.
-
-    Any MANIFEST is applied first. The answer names the field to change for each harmed workload.
+    """Any MANIFEST is applied first. The answer names the field to change for each harmed workload.
     Exits with 1 if a workload or Service is down for any time, falls below its PodDisruptionBudget, or does not recover.
 
     \b
@@ -167,9 +159,7 @@ def outage(arguments: tuple[str, ...], **options: Any) -> int:
 @input_options
 @common_options
 def plan(manifests: tuple[str, ...], **options: Any) -> int:
-    """Find which nodes to add so that everything runs, or which can go.
-
-    Without nodes or a dump, the plan starts from the count of each pool, by default 0.
+    """Without nodes or a dump, the plan starts from the count of each pool, by default 0.
     The search is a heuristic; its plan is verified by simulation and comes with a lower bound.
     Exits with 1 if some Pods cannot run, or the pools cannot give the spare capacity.
 
