@@ -2,6 +2,7 @@
 
 - Each Pod or gang that a fresh engine could place is bound within its back-off.
 - If upstream's queueing hints miss the change, it is bound by the periodic flush.
+- Each binding keeps the promises of the plugins, as in test_bindings.py.
 - No device serves two claims, and a claim in use has a finalizer.
 - In the end, the cluster converges.
 
@@ -68,6 +69,7 @@ def check_scene(scene, reported_pods_limits=(0, 100)):
             scene.cluster.run_for(BACKOFF)
             check_retries(model, change)
             check_claims(scene.cluster)
+            scene.checks.check(scene.history)
         scene.cluster.run_until_converged("30m")
 
 

@@ -14,12 +14,12 @@ def name_of(obj):
 
 
 def labels_of(obj):
-    return obj["metadata"]["labels"]
+    return obj["metadata"].get("labels", {})
 
 
 def tolerates(spec, taint):
     return any(
-        key in ("", taint["key"]) and effect in ("", taint["effect"]) and (operator == "Exists" or value == taint["value"])
+        key in ("", taint["key"]) and effect in ("", taint["effect"]) and (operator == "Exists" or value == taint.get("value", ""))
         for key, operator, value, effect in read.tolerations(spec)
     )
 
@@ -62,19 +62,28 @@ class PlainCluster:
             total.update(read.requests(pod["spec"]) | {"pods": 1})
         return total
 
+    def has_room(self, pod, node, ignored=()):
+        allocatable, used = read.amounts(node["status"]["allocatable"]), self.used(node)
+        wanted = read.requests(pod["spec"]) | {"pods": 1}
+        return all(not value or name in ignored or used[name] + value <= allocatable.get(name, 0) for name, value in wanted.items())
+
+    def has_free_ports(self, pod, node):
+        taken_ports = [port for other in self.pods_on(node) for port in read.host_ports(other["spec"])]
+        return not any(ports_clash(port, taken) for port in read.host_ports(pod["spec"]) for taken in taken_ports)
+
+    def suits_other_pods(self, pod, node):
+        return self._has_affinity(pod, node) and not self._has_anti_affinity(pod, node)
+
     def rejecting_plugins(self, pod, node):
         spec = pod["spec"]
-        allocatable, used = read.amounts(node["status"]["allocatable"]), self.used(node)
-        wanted = read.requests(spec) | {"pods": 1}
-        taken_ports = [port for other in self.pods_on(node) for port in read.host_ports(other["spec"])]
         rejects = {
             "NodeUnschedulable": node["spec"].get("unschedulable") and not tolerates(spec, CORDON),
             "TaintToleration": untolerated(spec, node, REJECTING_EFFECTS),
             "NodeAffinity": not has_required_labels(spec, node),
-            "NodePorts": any(ports_clash(port, taken) for port in read.host_ports(spec) for taken in taken_ports),
-            "NodeResourcesFit": any(value and used[name] + value > allocatable.get(name, 0) for name, value in wanted.items()),
-            "PodTopologySpread": self._is_skewed(pod, node),
-            "InterPodAffinity": not self._has_affinity(pod, node) or self._has_anti_affinity(pod, node),
+            "NodePorts": not self.has_free_ports(pod, node),
+            "NodeResourcesFit": not self.has_room(pod, node),
+            "PodTopologySpread": self.is_skewed(pod, node),
+            "InterPodAffinity": not self.suits_other_pods(pod, node),
         }
         return {name for name, is_rejected in rejects.items() if is_rejected}
 
@@ -98,7 +107,7 @@ class PlainCluster:
 
     # -- topology spread
 
-    def _is_skewed(self, pod, node):
+    def is_skewed(self, pod, node):
         constraints = read.spread_constraints(pod, "DoNotSchedule")
         keys = {each["key"] for each in constraints}
         if not keys <= labels_of(node).keys():

@@ -8,10 +8,11 @@ from bench.shapes import GPU, HOST, REQUIRED, ZONE
 from kubesim import Cluster
 from kubesim.apiserver.requests import patch
 from kubesim.cluster.applying.apply import USER
-from kubesim.kernel import MILLISECOND
+from kubesim.kernel import MILLISECOND, SECOND
 from kubesim.observe.listener import WriteListener
 from kubesim.scheduler import SchedulerConfig
 from tests.property.controllers.other_clients import allow, refuse
+from tests.property.scheduler.binding_checks import WATCH_LAG_NS, BindingChecks
 from tests.scheduler.builders import node
 
 RELATIONS = ["affinity", "anti-affinity", "spread"]
@@ -92,6 +93,7 @@ class Scene:
         self.latest_bindings = []  # the names of the Pods that were bound since the last change, in order
         self.cluster.apiserver.audit.append(WriteListener(self._note_write, "pods", "nodes"))
         self.history = []  # for a failure's report: each change, and the user's writes and the bindings that followed it
+        self.checks = BindingChecks(self.cluster, lag_ns=SECOND if cycle_ms or control_planes > 1 else WATCH_LAG_NS)
         self._furnish()
 
     def make_changes(self):

@@ -1,0 +1,19 @@
+"""The scheduler allocates devices as the plain allocator does, while slices, classes, taint rules, claims and nodes change:
+
+- A Pod is refused only if its claims fit on no node, and gets an error exactly if the search of some node ends in one.
+- The filter passes the same nodes, and gives them the same scores.
+- A placed Pod's claims get the same devices, shares, configuration and node selector.
+
+``scheduler/device_inputs.py`` draws each field of these objects that the scheduler reads.
+"""
+
+import pytest
+
+from tests.property.scheduler.device_scenes import THEMES, DeviceScene
+from tests.property.seeded import for_seeds
+
+
+@pytest.mark.parametrize("theme", THEMES)
+@for_seeds(6)
+def test_each_decision_is_that_of_the_plain_allocator(theme, seed):
+    DeviceScene(seed, theme).run()
