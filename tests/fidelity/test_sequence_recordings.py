@@ -39,7 +39,6 @@ PAUSED_RECREATE = Deviation(
 )
 LATE_DEPENDENT = Deviation("A dependent that is created during its owner's foreground deletion", "count")
 EDITED_REVISION = Deviation("ControllerRevisions that were edited by hand", "owners")
-PREEMPTION_TIE = Deviation("Equally good nodes for a preemption", "nominated")
 QUEUE_ORDER = Deviation("The order in which waiting Pods of equal priority are retried", "nominated")
 BUDGET_SCALE = Deviation("A PodDisruptionBudget, after a scaling that has not yet created or deleted a Pod", "expectedPods desiredHealthy")
 TERMINATING_VICTIM = Deviation("A victim of a preemption that is already terminating", "disrupted nominated")
@@ -53,7 +52,6 @@ EXPECTED = {
     "rollouts-67": (6, DAEMON_COUNTS),
     "rollouts-77": (2, EDITED_REVISION),
     "rollouts-87": (1, DAEMON_COUNTS),
-    "competition-14": (12, PREEMPTION_TIE),
     "competition-50": (13, QUEUE_ORDER),
     "competition-80": (13, BUDGET_SCALE),
     "competition-85": (7, TERMINATING_VICTIM),

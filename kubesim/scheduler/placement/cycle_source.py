@@ -48,7 +48,7 @@ class CycleSource:
 
     Args:
         framework: The profile's plugins, and the table of nodes that they read.
-        stream: The random generator that picks the node at which preemption starts its search. With None, it starts at the first node.
+        stream: The random generator that picks where preemption starts its search, and breaks its ties. With None, the first node wins.
         fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them.
         own_plan: A function that returns the steps for a Pod's host ports, volumes and devices.
     """

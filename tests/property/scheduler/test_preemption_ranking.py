@@ -126,7 +126,7 @@ def check_search(engine, new_pod, expected):
     search = dry_runs.DryRuns.search
     with (
         patch.object(engine.profile_set.placers[PROFILE], "compiled", NoCompiledCycle()),
-        patch.object(dry_runs.DryRuns, "search", lambda self, wanted: searches.append(self) or search(self, wanted)),
+        patch.object(dry_runs.DryRuns, "search", lambda self, *arguments: searches.append(self) or search(self, *arguments)),
     ):
         found = engine.loop_calls.decide(engine.parse(new_pod)).post_filter.preemption
     assert {each.node_name: (each.ranking_key(), victims_of(each)) for each in found.candidates} == expected
