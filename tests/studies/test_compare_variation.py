@@ -55,6 +55,16 @@ def test_a_seed_draws_the_same_slice_for_all_variants(length, count):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("days", [-200, 200])
+def test_each_seed_draws_its_own_slice_beside_a_long_gap(days):
+    jobs = [job | {"arrival": job["arrival"] + 300 * 86_400} for job in [*JOBS, {**JOBS[0], "name": "j99", "arrival": days * 86_400}]]
+    first = {"first": lambda results: int(results.jobs["name"][0][1:])}
+    comparison = compare(QUEUES, trace=jobs, nodes=1, slice="100s", metrics=first, seeds=12, **QUICK)
+    assert len(set(comparison.runs["first"])) > 6
+    assert any("so they overlap" in each for each in comparison.warnings)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["direct", "cluster"])
 def test_a_seed_draws_the_order_of_the_nodes(mode):
     node = {"node": lambda results: int(results.pods["node"][0][-1])}

@@ -56,6 +56,11 @@ def test_the_answer_names_the_job_that_did_not_end_and_why(harm, cause, tmp_path
     assert any(f"harmed left 1 job unfinished: {cause}" in warning for warning in comparison.warnings)
 
 
+@pytest.mark.parametrize(("value", "base", "verdict"), [(0.9996, 1.0, "worse"), (0.9999, 0.9996, "better"), (0.9, 0.90001, "same")])
+def test_availabilities_are_compared_by_their_downtime(value, base, verdict):
+    assert summarise("availability", dict.fromkeys(range(3), value), dict.fromkeys(range(3), base), direction=1).verdict == verdict
+
+
 def test_equally_many_jobs_are_not_the_same_jobs():
     jobs = [{**job, "cpu": 8} for job in ({**PAIR[1], "duration": 150}, PAIR[0])]
     comparison = compare({name: {"queue": name} for name in ("fifo", "sjf")}, trace=jobs, nodes=1, until="200s")
