@@ -12,6 +12,7 @@ from kubesim.types import Object
 
 _EMPTY: Mapping[str, str] = {}
 PLACEHOLDER_ANNOTATION = "kubesim.dev/stand-in"  # the annotation on placeholders for objects that a dump lacks
+SCHEDULED_AT_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"  # on the Jobs that a CronJob has started
 
 key_of = delivery.key_of  # ``namespace/name``, or ``name`` for a cluster-scoped object: the key of informers and work queues
 controller_of = objects.controller_of  # the owner reference with ``controller: true``, or None

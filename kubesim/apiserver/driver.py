@@ -5,7 +5,7 @@ key)``, or ``("ask", HTTP request)`` to call a webhook. ``("get_latest", key)`` 
 
 The effect ``("batch", key, function, item)`` serves writes that would conflict with one another. One batch runs at a time for each key, and
 the items that arrive meanwhile form the next. ``function(items)`` is a handler that returns, for each item, whether it has written
-something or an ApiError. The error ends that item's request.
+something or an ApiError. The error ends that item's request, whose handler sees it as an exception.
 
 An etcd in the same process responds synchronously. With a remote etcd cluster (a *quorum*), reads go to the server's local replica of the
 data, and the handler is suspended for writes and webhook calls. The caller then gets the exception ``Suspended``, and passes a callback to
@@ -13,6 +13,7 @@ its ``then`` method to receive the response later.
 """
 
 from collections.abc import Callable, Generator, Hashable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol
 
@@ -94,6 +95,7 @@ class Driver:
                     _, _, function, item = effect
                     (reply,) = self.run_handler(function([item]), None)
                     if isinstance(reply, ApiError):
+                        _end_with(handler, reply)
                         raise reply
                 elif operation == "get_latest" and is_local:
                     reply = self.store.get(effect[1])
@@ -127,6 +129,13 @@ class Driver:
         if batch:
             self._next_batches[key] = []
             Task(self, finish).run(function([item for item, _ in batch]))
+
+
+def _end_with(handler: Handler, error: ApiError) -> None:
+    """Raise an error in a handler that will not be resumed, so that it can give back what it has taken."""
+    with suppress(ApiError, StopIteration):
+        handler.throw(error)
+    error.__traceback__ = None  # it would form a reference cycle
 
 
 class Task:
@@ -216,6 +225,8 @@ class Task:
             return
         if not isinstance(outcome, ApiError) or outcome.code != 403:  # anything but a refusal may have written something
             self.may_retry = False
+        if isinstance(outcome, ApiError):
+            _end_with(handler, outcome)
         self._resume(handler, None, outcome)
 
     def _resume(self, handler: Handler, reply: Any, error: Exception | None = None) -> None:

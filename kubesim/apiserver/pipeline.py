@@ -42,6 +42,7 @@ from kubesim.apiserver.dynamic.dispatcher import DynamicAdmission
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.dynamic.versions import VersionConverter
 from kubesim.apiserver.event_leases import EventLeases
+from kubesim.apiserver.identities import Identities
 from kubesim.apiserver.managed_fields import FieldTracker
 from kubesim.apiserver.metadata import equal_except_version
 from kubesim.apiserver.quota import RESOURCE as QUOTAS
@@ -110,7 +111,7 @@ class Pipeline:
         self.dynamic = DynamicAdmission(storage, converter, self.admission)
         # By resource, the hooks that run around a commit. Those of Services allocate and release cluster IPs and node ports.
         self.extensions = {"services": ServiceExtension(storage, kernel.rng(f"{storage.name}/service"), service_cidr)}
-        self.name_stream = kernel.rng(f"{storage.name}/generated-name")  # the random numbers for ``generateName`` suffixes
+        self.identities = Identities(storage)
         self.event_leases = EventLeases(kernel)  # the etcd leases that make Events expire
         self.has_quotas = bool(storage.peek_all(QUOTAS))
         self.reasons: Counter[str] = Counter()  # why writes have run the pipeline
@@ -137,19 +138,28 @@ class Pipeline:
             admitted, review = yield from self._admit_dynamic(write, strategy)
         tries = 1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX  # only a generated name is retried
         for _ in range(tries):
-            self._validate(write, strategy, admitted)
-            if basis and not accepted and self.admission.is_cacheable(write):
-                request.remember(basis, admitted)
-            if review is not None:
-                review.obj, review.name = strategy.view.project(write.obj), write.name
-                yield from self.dynamic.validate(review)
-            if self.has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
-                yield from charge(self.storage, self.release, resource, request, write.obj, old)
+            incomplete = write.obj
+            try:
+                self._validate(write, strategy, admitted)
+                if basis and not accepted and self.admission.is_cacheable(write):
+                    request.remember(basis, admitted)
+                if review is not None:
+                    review.obj, review.name = strategy.view.project(write.obj), write.name
+                    yield from self.dynamic.validate(review)
+                if self.has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
+                    yield from charge(self.storage, self.release, resource, request, write.obj, old)
+            except ApiError:
+                if old is None and write.obj is not incomplete:  # it has got a uid
+                    self.identities.refuse(request, write.obj)
+                raise
             stored = yield from (self._replace(write, record) if old else self._insert(write))
             if stored is not None or old:
                 return stored
         # Only a create gets here, when the name was taken on every try.
         existing = yield ("get", resource.key(write.namespace, write.name))
+        # The object may be this one, if a commit was sent twice.
+        if tries == 1 and existing is not None and existing.value["metadata"].get("uid") != write.obj["metadata"]["uid"]:
+            self.identities.refuse(request, write.obj)
         raise _already_exists_error(write, existing)
 
     def _basis_of_create(self, resource: Resource) -> tuple[object, ...] | None:

@@ -49,7 +49,7 @@ class Storage:
         self.indexes = StoreIndexes(lambda: store)
         self.log = log
         self.debug = debug
-        self.uid_stream = kernel.rng(f"{name}/uid")  # the seeded random numbers for the uids of new objects
+        self.uid_stream = kernel.identity_rng(f"{name}/uid")  # the seeded random numbers for the uids of new objects
 
     def now_text(self) -> str:
         """The present time as a ``metav1.Time``."""

@@ -11,7 +11,7 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND, EventQueue
 from kubesim._core.kernel.random import Stream
 from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.interruptions import interrupted_component
-from kubesim.kernel.rng import Streams
+from kubesim.kernel.rng import Series, Streams
 from kubesim.kernel.standstill import StandstillLimit
 from kubesim.kernel.time import EPOCH_NS
 
@@ -41,11 +41,13 @@ class Kernel(EventQueue):
 
     __slots__ = (
         "_streams",
+        "identity_salt",
         "interruption",
         "last_failure",
         "on_reseed",
         "origin_ns",
         "seed",
+        "series",
         "shuffle_ties",
         "standstill",
         "start_ns",
@@ -67,6 +69,8 @@ class Kernel(EventQueue):
         self.last_failure: BaseException | None = None  # the last exception that has ended a run
         self.standstill = StandstillLimit()
         self._streams = Streams(seed)
+        self.series = Series(seed)  # for the random values of Pods
+        self.identity_salt = ""  # in a restored cluster, a hash of the uids that it started with
         self.on_reseed: list[Callable[[], object]] = []  # called after ``reseed``, so that components can redraw their random deadlines
 
     def note_burst(self, count: int, function: object, arguments: tuple[object, ...]) -> None:
@@ -84,6 +88,10 @@ class Kernel(EventQueue):
         """Return the random stream with this name. Its draws depend only on the seed and the name, not on other streams."""
         return self._streams.stream(name)
 
+    def identity_rng(self, name: str) -> Stream:
+        """Return a stream for uids or names. In a restored cluster, it does not repeat those of the simulation that made the objects."""
+        return self._streams.stream(name + self.identity_salt)
+
     def adopt_rng(self, name: str, stream: Stream) -> None:
         """Make an existing object the stream with this name, for a component that has served an earlier simulation."""
         self._streams.adopt(name, stream)
@@ -91,7 +99,7 @@ class Kernel(EventQueue):
     def reseed(self, seed: int) -> None:
         """Reseed all random streams, so that future draws differ. The event order of ``shuffle_ties`` is not affected."""
         self._streams.reseed(seed)
-        self.seed = self._streams.seed
+        self.seed = self.series.seed = self._streams.seed
         for function in list(self.on_reseed):
             function()
 

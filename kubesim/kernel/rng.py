@@ -1,11 +1,73 @@
 """Named streams of random numbers. Each purpose has its own stream, so that drawing an extra number in one place changes nothing elsewhere.
 
 A stream's numbers depend only on the seed and the stream's name, and not on the order in which streams are created.
+
+**A Pod's name, uid, run times and exit codes depend only on the seed and on which Pod it is**, so that the variants of a comparison do the
+same work. They never come from a stream that other Pods share, but from a ``keyed_stream`` of the seed in ``Series``.
 """
 
-from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream
+from collections.abc import Container
 
-__all__ = ["SUFFIX_ALPHABET", "Stream", "Streams"]
+from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream, keyed_stream
+
+__all__ = ["SUFFIX_ALPHABET", "Series", "Stream", "Streams", "keyed_stream"]
+
+SERIES_MAX = 100_000  # docs/reference/limits.md names it
+WORD_MASK = 2**64 - 1
+
+
+class Series:
+    """Numbers the members of each *series*, such as the Pods with one ``generateName``. All apiservers of a simulation share it.
+
+    Attributes:
+        seed: Decides the members' random values. Unlike the kernel's, it goes on in a loaded cluster.
+        counts: The number of members so far, by the key of their series.
+        gaps: For a series that has any, the lower numbers that no member has got after all. The next members get those.
+        used_uids: Those that a restored cluster started with, and that no new member may get.
+        temporary: For each series that ends with a Job, that Job's namespace, name and revision.
+    """
+
+    __slots__ = ("counts", "gaps", "seed", "temporary", "used_uids")
+
+    def __init__(self, seed: int) -> None:
+        self.seed = seed & WORD_MASK
+        self.counts: dict[str, int] = {}
+        self.gaps: dict[str, set[int]] = {}
+        self.used_uids: Container[str] = ()
+        self.temporary: dict[str, tuple[str, str, int]] = {}
+
+    def make_room(self) -> None:
+        """Forget all series if there are too many. They begin again with another seed, so that no uid is repeated."""
+        if len(self.counts) >= SERIES_MAX:
+            self.seed = keyed_stream(self.seed, "forgotten", 0).u64()
+            self.counts.clear()
+            self.gaps.clear()
+            self.temporary.clear()
+
+    def forget(self, key: str) -> None:
+        """Forget one series."""
+        self.counts.pop(key, None)
+        self.gaps.pop(key, None)
+        self.temporary.pop(key, None)
+
+    def give_back(self, key: str, number: int) -> None:
+        """Make a number available again."""
+        gaps = self.gaps.pop(key, set()) | {number}
+        while self.counts[key] - 1 in gaps:
+            self.counts[key] -= 1
+            gaps.remove(self.counts[key])
+        if gaps:
+            self.gaps[key] = gaps
+        elif not self.counts[key]:
+            self.forget(key)
+
+    def fill_gap(self, key: str) -> int:
+        """Take the lowest number that was given back."""
+        number = min(self.gaps[key])
+        self.gaps[key].remove(number)
+        if not self.gaps[key]:
+            del self.gaps[key]
+        return number
 
 
 class Streams:

@@ -15,12 +15,15 @@ from kubesim.api.meta import uid_of, with_annotations
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.kubelet import recovery, resizing
 from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
+from kubesim.kubelet.models.draws import Draws
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.node_conditions import has_unknown_readiness, reported_pressure
 from kubesim.kubelet.pod_state import RESUME, RUNNING, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import image_name_of
+from kubesim.kubelet.saved import restored_exit
 from kubesim.kubelet.static_pods import HASH_ANNOTATION, MIRROR_ANNOTATION, StaticPodWorker, is_mirror
+from kubesim.kubelet.worker.exits import draw_exit
 from kubesim.kubelet.worker.running import run_container
 from kubesim.kubelet.worker.scripts import run_quietly
 from kubesim.types import Object
@@ -35,10 +38,13 @@ class AdoptingAgent(NodeAgent):
 
     __slots__ = ("_frozen_pods", "_has_exact_images", "_is_simulated")
 
-    def adopt(self, pods: Iterable[Object], frozen_uids: Container[str] = (), is_simulated: bool = False) -> None:
+    def adopt(
+        self, pods: Iterable[Object], frozen_uids: Container[str] = (), is_simulated: bool = False, saved_draws: Object | None = None
+    ) -> None:
         """Take over the Pods that are bound to the node. Those in ``frozen_uids`` stay as they are until they are changed.
 
         ``is_simulated`` means that the former kubelet was a simulated one too, and that the node does not come from a dump.
+        ``saved_draws`` has what that kubelet had drawn, in the form of ``saved.py``.
         """
         self._is_simulated = is_simulated
         self._frozen_pods: list[Object] = []
@@ -47,6 +53,8 @@ class AdoptingAgent(NodeAgent):
         new: list[Object] = []  # Pods that are handled as if they had just been bound to the node
         for pod in pods:
             status, is_frozen = pod["status"], uid_of(pod) in frozen_uids
+            if saved_draws and (seed := saved_draws.get(uid_of(pod), {}).get("seed")) is not None:
+                self.draws[uid_of(pod)] = Draws(seed)
             # A terminating mirror Pod was left by a removed node of this name. No static Pod is behind it, so the kubelet deletes it.
             is_left_over = is_mirror(pod) and "deletionTimestamp" in pod["metadata"] and not (is_frozen or is_simulated)
             if status.get("phase") in TERMINAL or is_left_over:
@@ -61,7 +69,7 @@ class AdoptingAgent(NodeAgent):
             else:
                 new.append(pod)
         for worker in [self._adopt_pod(pod, is_frozen=False) for pod in resumed]:
-            self._resume(worker)
+            self._resume(worker, saved_draws.get(worker.uid, {}) if saved_draws else {})
         for pod in new:
             self.observe(uid_of(pod), pod)  # handle it like a watch event
 
@@ -75,6 +83,14 @@ class AdoptingAgent(NodeAgent):
         for pod in frozen_pods:
             self._adopt_pod(pod, is_frozen=True)
         return self.workers
+
+    def started_workers(self) -> Iterable[PodWorker]:
+        """Return the workers, without creating those of the frozen Pods."""
+        try:
+            workers: dict[str, PodWorker] = object.__getattribute__(self, "workers")  # this does not fall back on ``__getattr__``
+        except AttributeError:
+            return ()
+        return workers.values()
 
     def _adopt_pod(self, pod: Object, is_frozen: bool) -> PodWorker:
         """Create a Pod's worker, restore its state from the Pod's status, and reserve its resources and IP address."""
@@ -138,7 +154,7 @@ class AdoptingAgent(NodeAgent):
                 if isinstance(plugin, CsiPlugin) and "podIP" in pod["status"]:
                     plugin.adopt(pod, volume, self.name)
 
-    def _resume(self, worker: PodWorker) -> None:
+    def _resume(self, worker: PodWorker, saved: Object) -> None:
         """Set the timers that the previous kubelet would have had: exits, probes, back-offs, resizes and termination."""
         if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static and self.alive:
             worker.handle((UPDATE, worker.pod, worker.state.parsed))
@@ -146,10 +162,20 @@ class AdoptingAgent(NodeAgent):
             containers = worker.state.containers
             for each in containers:
                 if each.status == RUNNING:
-                    run_container(worker, each.parsed.index, each.attempt, each.started_ns, each.parsed.restart == "Always")
+                    self._resume_container(worker, each.parsed.index, saved)
             worker.handle((RESUME, [worker.behaviour.of(each.parsed.name).ready_after_ns for each in containers]))
             if self._is_simulated:
                 resizing.resume(worker)
+
+    def _resume_container(self, worker: PodWorker, index: int, saved: Object) -> None:
+        """Let a running container go on until its saved exit. Without one, draw a run time that has not passed yet."""
+        container = worker.state.containers[index]
+        behaviour, keeps_running = worker.behaviour.of(container.parsed.name), container.parsed.restart == "Always"
+        lasted_ns = self.kernel.now_ns - container.started_ns
+        planned, old = restored_exit(saved, container, behaviour) or (draw_exit(worker, container, keeps_running, lasted_ns), behaviour)
+        run_container(worker, index, container.attempt, container.started_ns, keeps_running, planned)
+        if old is not behaviour:
+            worker.follow_exit(container, old)
 
     def adopt_status(self, stored: Object) -> None:
         """Keep the status that the ``stored`` Node has, instead of registering again, and go on renewing the Lease."""

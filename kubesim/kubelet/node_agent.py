@@ -13,7 +13,7 @@ Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings).
 
 from __future__ import annotations  # avoids evaluating annotations for every closure
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from kubesim.api.reading.documents import value_at
 from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
@@ -68,7 +68,7 @@ class NodeAgent:
         self.node = node  # the latest known version of the Node object
         self.name: str = node["metadata"]["name"]
         self.user = f"system:node:{self.name}"
-        self.stream = kubelets.kernel.rng(f"kubelet/{self.name}")  # this node's random numbers
+        self.stream = kubelets.kernel.rng(f"kubelet/{self.name}")  # for the latencies of this node's operations
         self.resources = NodeResources(node)
         self.host = HostAddresses(address_of(node))
         self.network = CniPlugin(node["spec"]["podCIDR"])
@@ -107,6 +107,10 @@ class NodeAgent:
         return self.registrar.lease
 
     # Pods
+
+    def started_workers(self) -> Iterable[PodWorker]:
+        """Return the workers, without creating those of a dump's Pods."""
+        return self.workers.values()
 
     def observe(self, uid: str, new: Object | None) -> None:
         """Handle a watch event for a Pod of this node. ``new`` is None if it was deleted."""
@@ -214,8 +218,8 @@ class NodeAgent:
             pod = self.kubelets.behaviors.annotated(pod)  # adds the settings of matching Behavior objects (a kubesim CRD) as annotations
         behaviour = behaviour_from(self.model, pod)
         if not behaviour.is_default and has_distributions(behaviour):
-            draws = self.draws.setdefault(pod["metadata"]["uid"], Draws())
-            behaviour = draws.sample(behaviour, pod, self.stream)
+            draws = self.draws.setdefault(pod["metadata"]["uid"], Draws(self.kernel.series.seed))
+            behaviour = draws.sample(behaviour, pod)
         for override in self.kubelets.behaviour_overrides:  # injected faults
             behaviour = override(pod, behaviour)
         if self.runtime.behaviours or not behaviour.is_default:  # otherwise there is nothing to set or to clear

@@ -116,6 +116,10 @@ class History:
         self.due_ns = self.show_backoff_ns = 0
 
 
+Exit = tuple[int, int]  # a container's run time and exit code
+NO_EXIT: Exit = (NEVER_NS, 0)  # compare it by identity
+
+
 class Container:
     """One container of a Pod. ``attempt`` counts its starts, so that events of an earlier attempt can be ignored."""
 
@@ -128,6 +132,7 @@ class Container:
         "image_id",
         "inputs",
         "parsed",
+        "planned_exit",
         "probes",
         "ready",
         "ready_timer",
@@ -142,6 +147,7 @@ class Container:
         self.status = WAITING
         self.attempt = 0
         self.exit_timer = 0  # the handle of the timer at which the simulated container exits, or 0
+        self.planned_exit: Exit | None = None  # that of its latest start; None if the model was not asked
         self.ready_timer = 0  # the same for the timer at which it becomes ready without a probe
         self.restarts = 0
         self.started = False

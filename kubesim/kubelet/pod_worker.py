@@ -27,7 +27,7 @@ from kubesim.kubelet.pod_state import (
     Container,
     Event,
 )
-from kubesim.kubelet.worker import mounting, retries, running, starting, usage
+from kubesim.kubelet.worker import exits, mounting, retries, running, starting, usage
 from kubesim.kubelet.worker.status_writer import StatusWriter
 from kubesim.types import Object
 
@@ -103,16 +103,19 @@ class PodWorker(StatusWriter):
 
     def _follow_behaviour(self, container: Container, old: ContainerBehaviour) -> None:
         """Replace the timers that a running container has from its ``old`` behaviour."""
-        parsed = container.parsed
-        new = self.behaviour.of(parsed.name)
+        new = self.behaviour.of(container.parsed.name)
         usage.track_usage(self, container)
-        keeps_running = parsed.restart == "Always"
-        if _exit_has_changed(old, new, keeps_running):
-            running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, keeps_running)
+        self.follow_exit(container, old)
         if old.ready_after_ns != new.ready_after_ns:
             running.reschedule_ready(self, container)
         if (old.ready_after_ns, old.live_for_ns) != (new.ready_after_ns, new.live_for_ns):
             running.suspend_probes(self, container)
+
+    def follow_exit(self, container: Container, old: ContainerBehaviour) -> None:
+        """Reschedule the exit that a running container has from its ``old`` behaviour, if that has changed."""
+        keeps_running = container.parsed.restart == "Always"
+        if planned := exits.edited_exit(self, container, old, keeps_running):
+            running.schedule_exit(self, container.parsed.index, container.attempt, container.started_ns, keeps_running, planned)
 
     def add_memory(self, name: str, amount_bytes: int) -> None:
         """Add ``amount_bytes`` to the memory usage of the container ``name``, replacing any amount that was added before.
@@ -168,19 +171,6 @@ class PodWorker(StatusWriter):
 
     def _forget(self, call: Call) -> None:
         self.node.forget(self)
-
-
-def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour, keeps_running: bool) -> bool:
-    """Whether a running container's exit must be rescheduled.
-
-    If its run time is unset, a container that is meant to finish keeps its exit. The default of a few seconds would end it at once, as in
-    the moment between deleting one Behavior and applying the next.
-    """
-    if old.crashes != new.crashes:
-        return True
-    if new.run_for_ns is None:
-        return keeps_running and old.run_for_ns is not None
-    return (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
 
 
 # Indexed by the call constants of pod_state.py.

@@ -24,6 +24,7 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.etcd.requests import Grant
 from kubesim.etcd.state import StateDump
 from kubesim.kernel.loop import Kernel
+from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.snapshot.model import DEFINITIONS, Snapshot
 from kubesim.snapshot.replacer import PodReplacer
@@ -46,7 +47,7 @@ def restored_store(
 
     With ``shuffle_ties``, events of the same time run in random order. With ``frozen``, the stored objects are made read-only.
     """
-    kernel = Kernel(kernel_seed(snapshot, seed), start_ns, shuffle_ties)
+    kernel = restored_kernel(snapshot, seed, start_ns, shuffle_ties)
     etcd = LocalEtcd(kernel)
     _load_objects(snapshot, etcd, kinds, frozen, start_ns)
     return kernel, etcd
@@ -59,10 +60,21 @@ def restored_state(snapshot: Snapshot, start_ns: int, kinds: Iterable[Kind], *, 
     return etcd.state.dump()
 
 
-def kernel_seed(snapshot: Snapshot, seed: int) -> int:
-    """Derive a seed that does not generate the snapshot's uids again, even if the snapshot came from a simulation with ``seed``."""
+def restored_kernel(snapshot: Snapshot, seed: int, start_ns: int, shuffle_ties: bool) -> Kernel:
+    """Return a kernel that does not draw the snapshot's uids again, even if the snapshot came from a simulation with ``seed``.
+
+    Only the uids and names of objects other than Pods depend on the snapshot's objects, so an unrelated one changes no tie or run time.
+    """
+    # A saved cluster would otherwise repeat its first random failures each time that it is loaded.
+    origin = f"saved/{snapshot.now_ns}" if snapshot.revision else "dump"
+    kernel = Kernel(Stream(seed, origin).u64(), start_ns, shuffle_ties)
     uids = "".join(sorted(map(uid_of, snapshot.every_object())))
-    return int.from_bytes(blake2b(f"{seed}/{uids}".encode(), digest_size=8).digest())
+    kernel.identity_salt = blake2b(uids.encode(), digest_size=8).hexdigest()
+    kernel.series.used_uids = frozenset(map(uid_of, snapshot.all("pods")))
+    if snapshot.draws:
+        kernel.series.seed = seed ^ snapshot.draws["seed_offset"]
+        kernel.series.counts.update(snapshot.draws["counts"])
+    return kernel
 
 
 def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bool, now_ns: int) -> None:

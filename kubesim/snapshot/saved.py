@@ -33,7 +33,7 @@ CLUSTER = "cluster"
 # The attributes of ``Snapshot`` that are copied to and from the header of a saved cluster. Sets are written as sorted lists.
 VALUE_FIELDS = ("now_ns", "revision", "service_cidr", "options", "unsaved_options", "expected_pods", "warnings")
 SET_FIELDS = ("held", "absent_owners", "replaced_owners", "down_nodes")
-OPTIONAL_FIELDS = ("simulated_pressure", "autoscaler_timers", "faults", "control_plane")
+OPTIONAL_FIELDS = ("simulated_pressure", "autoscaler_timers", "faults", "control_plane", "draws")
 
 
 def write_cluster(path: str | Path, snapshot: Snapshot) -> None:
@@ -102,10 +102,25 @@ def _read_cluster(snapshot: Snapshot, header: Object) -> None:
     if snapshot.autoscaler_timers != {} and not _are_valid_timers(snapshot.autoscaler_timers):
         expected = "whole nanoseconds in loop_ns, occupancy_ns and, by node, last_pod_events_ns"
         raise SnapshotError(f"{snapshot.source}: {HEADER}.autoscaler_timers is damaged; expected {expected}. Remove it to start them again")
+    if snapshot.draws != {} and not _are_valid_draws(snapshot.draws):
+        raise SnapshotError(f"{snapshot.source}: {HEADER}.draws is damaged. Remove it to draw the run times of containers again")
     if release := header.get("release"):  # up to 0.6.0, every cluster had the default one
         without_gates = Release(**release | {"gates": ()})
         snapshot.release = without_gates.with_gates(dict(release["gates"]))  # JSON has turned their tuples into lists
     snapshot.kinds = None if header["kinds"] is None else set(header["kinds"])
+
+
+def _are_valid_draws(draws: Any) -> bool:
+    """Whether a value has the form of ``Snapshot.draws``."""
+    try:
+        pods = draws["pods"].values()
+        words = [draws["seed_offset"], *draws["counts"].values(), *(pod.get("seed", 0) for pod in pods)]
+        for pod in pods:
+            for restarts, end_ns, code, _run_for, _codes, _crashes in pod.get("exits", {}).values():
+                words += (restarts, 0 if end_ns is None else 2 * end_ns, abs(code))  # a time has 63 bits
+    except AttributeError, LookupError, TypeError, ValueError:
+        return False
+    return all(type(each) is int and 0 <= each < 2**64 for each in words)
 
 
 def _are_valid_timers(timers: object) -> bool:

@@ -42,7 +42,7 @@ def test_a_generated_name_is_drawn_again_when_it_is_taken(api, monkeypatch) -> N
             return self.left.pop(0)
 
     suffixes = Suffixes()
-    monkeypatch.setattr(api.server.pipeline, "name_stream", suffixes)
+    monkeypatch.setattr(api.server.pipeline.identities, "name_stream", suffixes)
     names = [api(create("configmaps", "default", config_map("", generateName="c-")))["metadata"]["name"] for _ in range(2)]
     assert names == ["c-aaaaa", "c-bbbbb"]
     assert api.outcome(create("configmaps", "default", config_map("", generateName="c-")))[0] == 409

@@ -5,6 +5,7 @@ from hashlib import sha256
 
 ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 MASK = 2**64 - 1
+GOLDEN_GAMMA = 0x9E3779B97F4A7C15
 
 
 def rotate(value: int, count: int) -> int:
@@ -70,3 +71,19 @@ class ReferenceStream:
 
     def suffix(self, length: int = 5) -> str:
         return "".join(ALPHABET[self.below(27)] for _ in range(length))
+
+
+def split_mix(value: int) -> int:
+    value = value + GOLDEN_GAMMA & MASK
+    value = (value ^ value >> 30) * 0xBF58476D1CE4E5B9 & MASK
+    value = (value ^ value >> 27) * 0x94D049BB133111EB & MASK
+    return value ^ value >> 31
+
+
+def reference_keyed_stream(seed: int, key: str, number: int) -> ReferenceStream:
+    value = split_mix(split_mix(seed) ^ number)
+    for character in key:
+        value = split_mix(value ^ ord(character))
+    stream = ReferenceStream(0, key)
+    stream.state = [split_mix(value + word * GOLDEN_GAMMA & MASK) for word in range(4)]
+    return stream

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream
-from tests.kernel.reference_random import ReferenceStream, natural_log
+from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream, keyed_stream
+from tests.kernel.reference_random import ReferenceStream, natural_log, reference_keyed_stream, split_mix
 
 INT64 = st.integers(-(2**63), 2**63 - 1)
 DRAWS = st.one_of(
@@ -45,6 +45,14 @@ def test_shuffle_is_the_twins(count: int, seed: int) -> None:
     ReferenceStream(seed, "s").shuffle(second)
     assert first == second
     assert sorted(first) == list(range(count))
+
+
+@pytest.mark.slow
+@given(st.integers(0, 2**64 - 1), st.text(st.characters()), st.integers(0, 2**64 - 1))
+def test_a_keyed_stream_equals_its_reference(seed: int, key: str, number: int) -> None:
+    assert split_mix(0) == 0xE220A8397B1DCDAF  # SplitMix64's first output
+    stream, reference = keyed_stream(seed, key, number), reference_keyed_stream(seed, key, number)
+    assert [stream.u64() for _ in range(4)] == [reference.u64() for _ in range(4)]
 
 
 PINNED = [

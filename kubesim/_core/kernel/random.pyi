@@ -8,6 +8,8 @@ T = TypeVar("T")
 SUFFIX_ALPHABET: str
 SUFFIX_LENGTH_MAX: int
 
+def keyed_stream(seed: int, key: str, number: int) -> Stream: ...
+
 class Stream:
     @property
     def name(self) -> str: ...

@@ -1,6 +1,7 @@
 # cython: overflowcheck=False
 # Overflow checks are off even in the debug build, because these generators rely on wrapping around at 2^64.
 """Seeded random streams. Each is a xoshiro256** generator whose initial state is the SHA-256 of the seed and the stream's name.
+``keyed_stream``, of which each Pod needs several, takes a cheaper hash.
 
 The same seed and name give the same draws on any machine. That includes floats, because only the correctly rounded operations of IEEE 754
 are used: addition, subtraction, multiplication, division and square root.
@@ -8,7 +9,8 @@ Logarithms are our own series (libm differs between systems), and the extensions
 compiler fuses a multiplication with an addition.
 
 Sources: Blackman and Vigna, "Scrambled linear pseudorandom number generators" (xoshiro256**); Lemire, "Fast random integer
-generation in an interval"; Marsaglia's polar method. The reference implementation is in ``tests/kernel/reference_random.py``.
+generation in an interval"; Marsaglia's polar method; Steele, Lea and Flood, "Fast splittable pseudorandom number generators" (SplitMix64).
+The reference implementation is in ``tests/kernel/reference_random.py``.
 """
 
 from hashlib import sha256
@@ -42,10 +44,19 @@ cdef const char* HEX = "0123456789abcdef"
 cdef double LN2 = 0.6931471805599453
 cdef double TWO_TO_MINUS_53 = 1.0 / 9007199254740992.0
 cdef double SQRT_HALF = 0.7071067811865476
+cdef uint64_t GOLDEN_GAMMA = <uint64_t>0x9E3779B97F4A7C15
+cdef object UNSEEDED = object()  # as the seed of a new stream, it leaves the state to the caller
 
 
 cdef inline uint64_t rotate(uint64_t value, int count) noexcept nogil:
     return (value << count) | (value >> (64 - count))
+
+
+cdef inline uint64_t split_mix(uint64_t value) noexcept nogil:
+    value += GOLDEN_GAMMA
+    value = (value ^ (value >> 30)) * <uint64_t>0xBF58476D1CE4E5B9
+    value = (value ^ (value >> 27)) * <uint64_t>0x94D049BB133111EB
+    return value ^ (value >> 31)
 
 
 cdef double natural_log(double value) noexcept nogil:
@@ -90,6 +101,24 @@ cdef str uuid_text(const uint64_t* words):
     return text
 
 
+def keyed_stream(uint64_t seed, str key not None, uint64_t number):
+    """Return a new stream whose draws depend only on these three values. Its name is ``key``.
+
+    >>> keyed_stream(1, "web-", 0).u64() == keyed_stream(1, "web-", 0).u64() != keyed_stream(1, "web-", 1).u64()
+    True
+    """
+    cdef Stream stream = Stream.__new__(Stream, UNSEEDED, key)
+    cdef uint64_t value = split_mix(split_mix(seed) ^ number)
+    cdef Py_UCS4 character
+    cdef int word
+    for character in key:
+        value = split_mix(value ^ <uint64_t>character)
+    for word in range(4):  # ``split_mix`` is a bijection, so at most one word is 0
+        stream.state[word] = split_mix(value + <uint64_t>word * GOLDEN_GAMMA)
+    stream.name = key
+    return stream
+
+
 cdef class Stream:
     """One named stream of random numbers; equal (seed, name) give equal draws.
 
@@ -98,7 +127,8 @@ cdef class Stream:
     """
 
     def __cinit__(self, seed, str name not None):
-        self.reseed(seed, name)
+        if seed is not UNSEEDED:
+            self.reseed(seed, name)
 
     @property
     def position(self):
@@ -114,12 +144,14 @@ cdef class Stream:
     def reseed(self, seed, str name not None):
         """Reset the state to that of a new stream with this seed and name."""
         cdef bytes digest
-        cdef int word
+        cdef const unsigned char* digest_bytes
+        cdef int index
         if not isinstance(seed, int):
             raise ValueError(f"seed is {seed!r}; expected an integer")
         digest = sha256(f"{int(seed)}:{name}".encode()).digest()
-        for word in range(4):
-            self.state[word] = <uint64_t>int.from_bytes(digest[8 * word : 8 * word + 8], "little")
+        digest_bytes = digest
+        for index in range(31, -1, -1):  # four little-endian words; eight shifts push out all of the old word
+            self.state[index >> 3] = self.state[index >> 3] << 8 | digest_bytes[index]
         if not (self.state[0] | self.state[1] | self.state[2] | self.state[3]):
             self.state[0] = 1   # the one state that xoshiro cannot leave
         self.name = name

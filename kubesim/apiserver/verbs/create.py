@@ -51,10 +51,8 @@ def _with_type_meta(resource: Resource, body: Object) -> Object:
 def _with_system_fields(api: Pipeline, resource: Resource, request: Request, new: Object, old: None) -> Object:
     """Give a new object its name and system fields."""
     kind, sent_metadata = resource.kind, new["metadata"]
-    name = sent_metadata.get("name") or sent_metadata.get("generateName") or ""
-    if name and not sent_metadata.get("name") and kind.generates_names:
-        name = name[: meta.GENERATED_BASE_SIZE_MAX] + api.name_stream.suffix()  # a seeded random suffix
-    metadata = meta.for_create(resource, sent_metadata, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
+    name, uid = api.identities.draw(resource, request, sent_metadata)
+    metadata = meta.for_create(resource, sent_metadata, name, request.namespace, uid, api.storage.now_text())
     if sent_metadata.get("resourceVersion"):  # admission and a dry run see it; only the commit refuses it
         metadata["resourceVersion"] = sent_metadata["resourceVersion"]
     return kind.prepare_create({**new, "metadata": metadata})
@@ -64,6 +62,7 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     """Complete a new object, and validate it."""
     kind, obj = resource.kind, _with_system_fields(api, resource, request, new, old)
     if errors := create_errors(kind, obj):
+        api.identities.refuse(request, obj)
         # Upstream's messages show the empty lists and maps that the client sent, which ``obj`` no longer has.
         # The request's option "decoded" keeps the body as it was before they were removed.
         errors = rerender_with_empty_values(errors, partial(create_errors, kind), obj, request.options.get("decoded"))

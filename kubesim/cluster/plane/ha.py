@@ -75,11 +75,11 @@ def _kernel_and_state(config: ClusterConfig) -> tuple[Kernel, StateDump | None]:
     """Return the event loop, and what etcd starts with. A saved cluster starts early enough for its former leaders' Leases to expire."""
     if config.snapshot is None:
         return Kernel(config.seed, config.start_ns, config.shuffle_ties), None
-    from kubesim.snapshot.restore import kernel_seed, restored_state
+    from kubesim.snapshot.restore import restored_kernel, restored_state
 
     election = config.election or ElectionSettings()
     boot_ns = config.start_ns - BOOT_NS - 2 * election.duration_ns
-    kernel = Kernel(kernel_seed(config.snapshot, config.seed), boot_ns, config.shuffle_ties)
+    kernel = restored_kernel(config.snapshot, config.seed, boot_ns, config.shuffle_ties)
     return kernel, restored_state(config.snapshot, boot_ns, config.kinds, frozen=config.debug)
 
 

@@ -39,7 +39,13 @@ def adopt_nodes(kubelets: Kubelets, snapshot: Snapshot) -> None:
 
         kubelets.behaviour_overrides.append(snapshot.derived(DumpedStartUps))
     # ``held`` has the uids of the objects that must stay as they were dumped.
-    kubelets.adopt_nodes(snapshot.held, snapshot.down_nodes, is_dump=snapshot.has_dumped_nodes, disconnected=snapshot.disconnected_nodes)
+    kubelets.adopt_nodes(
+        snapshot.held,
+        snapshot.down_nodes,
+        is_dump=snapshot.has_dumped_nodes,
+        disconnected=snapshot.disconnected_nodes,
+        saved_draws=snapshot.draws.get("pods"),
+    )
     for name, conditions in snapshot.simulated_pressure.items():
         if isinstance(agent := kubelets.nodes.get(name), AdoptingAgent):
             agent.adopt_pressure(conditions)

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from kubesim.api.errors import ApiError
 from kubesim.api.go.zones import Zone, rfc1123, rfc3339, zone
 from kubesim.api.kinds.parts.cron import Schedule, parse
-from kubesim.api.meta import controller_of, controller_reference, is_controlled_by, is_terminating
+from kubesim.api.meta import SCHEDULED_AT_ANNOTATION, controller_of, controller_reference, is_controlled_by, is_terminating
 from kubesim.apiserver.requests import Request, create, delete, get, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.cronjob.schedule import MISSED_RUNS_WARNING_THRESHOLD, Due, first_due, most_recent, next_time
@@ -41,7 +41,6 @@ from kubesim.types import Object
 
 RESOURCE, JOBS = "cronjobs.batch", "jobs.batch"
 SCHEDULE_DELTA_NS = 100 * MILLISECOND  # upstream's nextScheduleDelta
-SCHEDULED_AT_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 
 @reads_fields("status.conditions", "metadata.ownerReferences")

@@ -59,7 +59,7 @@ class ContainerBehaviour:
     run_for_ns: IntOrDistribution | None = None
     exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
     crashes: CrashLoop | None = None
-    ready_after_ns: Any = 0  # this and the next three may be distributions until ``sample`` draws from them
+    ready_after_ns: Any = 0  # this and the next three may be distributions until ``Draws`` draws from them
     live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
     start_delay_ns: Any = 0
     stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
@@ -73,16 +73,6 @@ class ContainerBehaviour:
     def copy(self) -> "ContainerBehaviour":
         """A copy that may be modified."""
         return replace(self, usage=dict(self.usage), volumes=dict(self.volumes))
-
-    def sample(self, stream: Stream) -> "ContainerBehaviour":
-        """Return a copy with a value drawn for each distribution that applies once per Pod, or ``self`` if there is none."""
-        sampled = self
-        for name in DRAWN_ONCE:
-            value = getattr(self, name)
-            if isinstance(value, Distribution):
-                sampled = sampled.copy() if sampled is self else sampled
-                setattr(sampled, name, value.draw(stream))
-        return sampled
 
 
 @dataclass(slots=True, eq=False)
@@ -102,11 +92,6 @@ class PodBehaviour:
         """A copy that may be modified."""
         by_container = {name: behaviour.copy() for name, behaviour in self.by_container.items()}
         return PodBehaviour(self.default.copy(), by_container, self.problems)
-
-    def sample(self, stream: Stream) -> "PodBehaviour":
-        """Return a copy in which ``ContainerBehaviour.sample`` is applied to all containers."""
-        by_container = {name: behaviour.sample(stream) for name, behaviour in self.by_container.items()}
-        return PodBehaviour(self.default.sample(stream), by_container, self.problems)
 
 
 class Model(Protocol):
@@ -140,6 +125,7 @@ class Model(Protocol):
         """Return (run time, exit code) for a container that starts, or None if it keeps running.
 
         ``restarts`` is its restart count. ``stays`` is true for a container that is meant to run indefinitely rather than to completion.
+        ``stream`` belongs to this start of this container, and is the same on every node.
         """
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec) -> tuple[int, int, int]:

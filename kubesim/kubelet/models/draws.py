@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from kubesim.kernel.rng import Stream
+from kubesim.kernel.rng import keyed_stream
 from kubesim.kubelet.models.contract import DRAWN_ONCE, ContainerBehaviour, PodBehaviour
 from kubesim.kubelet.models.distribution import Distribution
 from kubesim.kubelet.shell.environment import CONTAINER_LISTS
@@ -22,21 +22,29 @@ def has_distributions(behaviour: PodBehaviour) -> bool:
 
 
 class Draws:
-    """The values that were drawn for one Pod."""
+    """The values that were drawn for one Pod. Each has its own stream, which depends on ``seed`` and the Pod's uid."""
 
-    def __init__(self) -> None:
+    def __init__(self, seed: int) -> None:
+        self.seed = seed
         self._values: dict[_Key, int] = {}
 
-    def sample(self, behaviour: PodBehaviour, pod: Object, stream: Stream) -> PodBehaviour:
+    def sample(self, behaviour: PodBehaviour, pod: Object) -> PodBehaviour:
         """Return a copy of ``behaviour`` with a value for each distribution. Only those that are new to a container are drawn."""
-        keys = list(_keys_of(behaviour, pod))
-        partly_drawn = behaviour.copy()
-        for key in keys:
-            if key in self._values:
-                name, field, _ = key
-                setattr(_unshared(partly_drawn, name), field, self._values[key])
-        sampled = partly_drawn.sample(stream)
-        self._values = {(name, field, distribution): getattr(sampled.of(name), field) for name, field, distribution in keys}
+        sampled = behaviour.copy()
+        values: dict[_Key, int] = {}
+        for key in _keys_of(behaviour, pod):
+            name, field, distribution = key
+            owner = name if name in behaviour.by_container else DEFAULT  # containers without settings of their own share a value
+            value = self._values.get(key)
+            if value is None and owner != name:
+                value = values[DEFAULT, field, distribution]
+            if value is None:
+                value = distribution.draw(keyed_stream(self.seed, f"{pod['metadata']['uid']}/{owner}/{field}", 0))
+            values[key] = value
+        for (name, field, _), value in values.items():
+            if getattr(sampled.of(name), field) != value:
+                setattr(_unshared(sampled, name), field, value)
+        self._values = values
         return sampled
 
 

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from typing import Protocol
 
 from kubesim.client.contract import Link
-from kubesim.kernel.rng import Stream
 from kubesim.kubelet.admission import NodeResources
 from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
@@ -37,7 +36,6 @@ class PodHost(Node, Protocol):
     link: Link  # the API client
     host: HostAddresses  # the node's IP addresses
     model: Model  # decides the behaviour of Pods
-    stream: Stream  # the node's seeded random numbers
     runtime: SimulatedRuntime
     resources: NodeResources
     monitor: NodeMonitor | None

@@ -5,8 +5,8 @@ which ``node.model`` turns into exit times and probe results. These functions se
 state machine with ``worker.handle``. The state machine requests an action with a ``Call`` tuple.
 
 Common arguments: ``worker`` is the kubelet's context for one Pod, ``index`` is a container's position in the Pod's state, and ``attempt``
-identifies one start of that container. ``keeps_running`` is true if the container is expected not to exit. ``node.stream`` is a random
-number generator, and ``node.monitor`` tracks the resource usage of the node's containers.
+identifies one start of that container. ``keeps_running`` is true if the container is expected not to exit. ``node.monitor`` tracks the
+resource usage of the node's containers.
 """
 
 from copy import copy
@@ -20,26 +20,29 @@ from kubesim.kubelet.models.contract import Answer
 from kubesim.kubelet.pod_state import (
     BECOME_READY,
     EXIT,
+    NO_EXIT,
     PROBE,
     READY,
     REPROBE,
     RUNNING,
     Call,
     Container,
+    Exit,
     PodState,
 )
 from kubesim.kubelet.worker import output, scripts
 from kubesim.kubelet.worker.context import PodContext
+from kubesim.kubelet.worker.exits import draw_exit
 from kubesim.kubelet.worker.usage import track_usage
 
 STEADY_PROBE_PERIODS = 6  # a passing probe that reads the Pod's files runs again after this many periods
 
 
-def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
-    """Schedule what a started container does according to its behaviour: its exit, its usage and its writes to files."""
+def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool, planned: Exit | None = None) -> None:
+    """Schedule what a started container does: its exit, which is drawn unless it is ``planned``, its usage and its writes to files."""
     container = worker.state.containers[index]
     behaviour = worker.behaviour.of(container.parsed.name)
-    schedule_exit(worker, index, attempt, started_ns, keeps_running)
+    schedule_exit(worker, index, attempt, started_ns, keeps_running, planned or draw_exit(worker, container, keeps_running))
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, container)
         worker.usage_changed()
@@ -61,17 +64,13 @@ def run_post_start(worker: PodContext, container: Container) -> None:
         exit_container(worker, parsed.index, container.attempt, KILLED_EXIT_CODE, "Error", worker.node.kernel.now_ns)
 
 
-def schedule_exit(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
+def schedule_exit(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool, planned: Exit) -> None:
     """Schedule the time at which a running container exits by itself. Cancels any exit that was scheduled before."""
     node, container = worker.node, worker.state.containers[index]
-    behaviour = worker.behaviour.of(container.parsed.name)
     if container.exit_timer:
         node.kernel.cancel(container.exit_timer)
-    parsed = container.parsed
-    if container.command_run is not None and container.command_run is not parsed.predicted_exit:
-        parsed = copy(parsed)
-        parsed.predicted_exit = container.command_run
-    outcome = node.model.run(node.stream, behaviour, parsed, container.restarts, keeps_running)
+    container.planned_exit = planned
+    outcome = None if planned is NO_EXIT else planned
     application = node.kubelets.application
     if (application is not None and application.started(worker, index, outcome)) or outcome is None:
         return
@@ -79,8 +78,8 @@ def schedule_exit(worker: PodContext, index: int, attempt: int, started_ns: int,
     end_ns = max(started_ns + run_ns, node.kernel.now_ns)
     reason = "Completed" if exit_code == 0 else "Error"
     # "sleep" is the usual way to keep a container up, so its exit is a background timer, which lets the cluster count as idle.
-    predicted_exit = parsed.predicted_exit if behaviour.run_for_ns is None else None  # from its command line
-    sleep_ns = 0 if predicted_exit is None else predicted_exit.after_ns
+    predicted_exit = container.parsed.predicted_exit if container.command_run is None else container.command_run  # from its command line
+    sleep_ns = 0 if predicted_exit is None or worker.behaviour.of(container.parsed.name).run_for_ns is not None else predicted_exit.after_ns
     is_sleeping = 0 < sleep_ns <= run_ns and (keeps_running or sleep_ns >= HOUR)
     priority = PRIORITY_BACKGROUND if is_sleeping else PRIORITY_NORMAL
     container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns, priority=priority)

@@ -220,6 +220,8 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         # In the common case it runs forever, so there is nothing to schedule.
         if not (is_unscripted and keeps_running and container.parsed.kind != INIT and container.parsed.command is None):
             running.run_container(worker, index, container.attempt, time_ns, keeps_running)
+        else:
+            container.planned_exit = None
         if container.parsed.has_post_start:
             running.run_post_start(worker, container)
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, cast
 
 from kubesim._core.replay.progress import ENDLESS_NS, Containers, Progress
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
-from kubesim.kubelet.pod_state import NEVER_NS, WAKE
+from kubesim.kubelet.pod_state import NEVER_NS, NO_EXIT, WAKE
 from kubesim.kubelet.worker.running import schedule_exit
 
 if TYPE_CHECKING:
@@ -83,7 +83,8 @@ class ClusterContainers(Containers):
         for pod in [pod for pod in self._workers if self._progress.unit_of(pod) == unit]:
             if (worker := self._workers.pop(pod, None)) is not None:
                 container = worker.state.containers[0]
-                schedule_exit(worker, 0, container.attempt, container.started_ns, keeps_running=container.parsed.restart == "Always")
+                keeps_running = container.parsed.restart == "Always"
+                schedule_exit(worker, 0, container.attempt, container.started_ns, keeps_running, container.planned_exit or NO_EXIT)
 
     def exited(self, worker: "Worker") -> None:
         """Record the exit of a container."""

@@ -182,7 +182,9 @@ class Run:
         """
         if self.setup.varies_all_uids:
             seed = self.cluster.config.seed
-        self.cluster.kernel.rng("kube-apiserver/uid").reseed(seed, f"explore/{phase}")
+        kernel = self.cluster.kernel
+        kernel.identity_rng("kube-apiserver/uid").reseed(seed, f"explore/{phase}")
+        kernel.series.seed = seed  # a Pod's uid does not depend on the other objects anyway
 
     @property
     def controllers(self) -> list[Program]:

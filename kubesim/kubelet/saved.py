@@ -1,0 +1,54 @@
+"""Save what the kubelets have drawn for their Pods, so that a loaded cluster goes on with the same values, also with another seed.
+
+The result has an entry for each such Pod, by its uid. ``seed`` is that of its ``Draws``. ``exits`` has a list for each container, by name:
+its restart count, the time of its exit or None, its exit code, and the text of each of the ``EXIT_FIELDS`` from which those were drawn.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from kubesim.kubelet.models.contract import ContainerBehaviour
+from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
+from kubesim.kubelet.pod_state import NEVER_NS, NO_EXIT, Container, Exit
+from kubesim.kubelet.pod_worker import PodWorker
+from kubesim.types import Object
+
+EXIT_FIELDS = ("run_for_ns", "exit_codes", "crashes")
+
+
+def save_draws(agents: Iterable[NodeAgent]) -> Object:
+    """Return the values of the Pods that have not ended."""
+    saved: Object = {}
+    for agent in agents:
+        for worker in agent.started_workers():
+            if worker.pod.get("status", {}).get("phase") in TERMINAL:
+                continue
+            entry: Object = {"seed": agent.draws[worker.uid].seed} if worker.uid in agent.draws else {}
+            if exits := {each.parsed.name: _saved_exit(worker, each) for each in worker.state.containers if each.planned_exit}:
+                entry["exits"] = exits
+            if entry:
+                saved[worker.uid] = entry
+    return saved
+
+
+def _saved_exit(worker: PodWorker, container: Container) -> list[object]:
+    run_ns, code = container.planned_exit or NO_EXIT
+    end_ns = container.started_ns + int(run_ns)
+    behaviour = worker.behaviour.of(container.parsed.name)
+    return [container.restarts, end_ns if end_ns < NEVER_NS else None, int(code), *(repr(getattr(behaviour, name)) for name in EXIT_FIELDS)]
+
+
+def restored_exit(entry: Object, container: Container, behaviour: ContainerBehaviour) -> tuple[Exit, ContainerBehaviour] | None:
+    """Return a running container's saved exit, and the behaviour that it then had; None if its Pod's ``entry`` lacks this start.
+
+    That differs from ``behaviour`` if the kubelet had not yet seen an edit. A field that differs holds only the text of its value.
+    """
+    saved = entry.get("exits", {}).get(container.parsed.name)
+    if saved is None:
+        return None
+    restarts, end_ns, code, *texts = saved
+    if restarts != container.restarts:
+        return None
+    edited = {name: text for name, text in zip(EXIT_FIELDS, texts) if text != repr(getattr(behaviour, name))}
+    planned = NO_EXIT if end_ns is None else (end_ns - container.started_ns, code)
+    return planned, replace(behaviour, **edited)
