@@ -59,6 +59,7 @@ CORE_PROPERTIES = (
     "tests/property/studies/test_tiny_replays.py",
     "tests/property/clusters/test_tiny_clusters.py",
     "tests/property/clusters/test_live_edits.py",
+    "tests/property/clusters/test_neutral_clusters.py",
     "tests/property/test_quorum_machine.py",
     "tests/property/test_restarts.py",
     "tests/property/test_ha_control_plane.py",
