@@ -6,8 +6,22 @@ from kubesim.types import Object, ReadOnlyObject
 
 CLAIMS, CLASSES = "resourceclaims.resource.k8s.io", "deviceclasses.resource.k8s.io"
 SLICES, RULES = "resourceslices.resource.k8s.io", "devicetaintrules.resource.k8s.io"
+TEMPLATES = "resourceclaimtemplates.resource.k8s.io"
 CLASS_RESOURCE_PREFIX = "deviceclass.resource.kubernetes.io/"  # with a class's name, it is a resource that every class serves
 CLAIM_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"  # on the claim that the scheduler makes for extended resources
+
+
+def claim_names(pod: ReadOnlyObject) -> list[str]:
+    """Return the names of the claims that a Pod's spec names, and of those that were made from its templates."""
+    entries = (*(pod["spec"].get("resourceClaims") or ()), *((pod.get("status") or {}).get("resourceClaimStatuses") or ()))
+    return [each["resourceClaimName"] for each in entries if each.get("resourceClaimName")]
+
+
+def without_consumer(claim: Object, uid: str) -> Object:
+    """Return a claim as it will be once the Pod with this uid is gone. Without another consumer, it loses its devices."""
+    status = claim.get("status") or {}
+    others = [each for each in status.get("reservedFor") or () if each["uid"] != uid]
+    return {**claim, "status": {**status, "reservedFor": others} if others else {}}
 
 
 def allocation_results(claim: ReadOnlyObject | None) -> Sequence[Object]:

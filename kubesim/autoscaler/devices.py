@@ -9,7 +9,8 @@ from dataclasses import replace
 from functools import partial
 
 from kubesim.api import quantity
-from kubesim.api.device_claims import current_slices, pool_id
+from kubesim.api.device_claims import claim_names, current_slices, pool_id, without_consumer
+from kubesim.api.meta import with_field
 from kubesim.api.node_template import typical_slices
 from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.records import READY
@@ -39,23 +40,18 @@ class ClaimMoves:
             self._plugin.unreserve(pod, row)  # the plugin keeps one reservation for each Pod, but a trial may move a Pod twice
         before = self._claims_of(pod)
         consumer = {"resource": "pods", "name": pod.name, "uid": pod.uid}
-        after = [{**each, "status": {**each["status"], "reservedFor": [*_other_consumers(each, pod), consumer]}} for each in allocated]
+        after = [with_field(each, ("status", "reservedFor"), [*consumers_of(each), consumer]) for each in allocated]
         return self._replace(before, after or before)
 
     def release(self, pod: PodInfo) -> Undo:
         """End a Pod's reservations. A claim without another consumer loses its devices, and that for extended resources goes."""
-        before, after = self._claims_of(pod), []
-        for claim in before:
-            if others := _other_consumers(claim, pod):
-                after.append({**claim, "status": {**claim["status"], "reservedFor": others}})
-            elif claim not in self._objects.extended_resource_claims(pod.uid):
-                after.append({**claim, "status": {}})
-        return self._replace(before, after)
+        return self._replace(self._claims_of(pod), [without_consumer(claim, pod.uid) for claim in self._named_claims(pod)])
 
     def _claims_of(self, pod: PodInfo) -> list[Object]:
-        entries = (*pod.obj["spec"].get("resourceClaims", ()), *pod.obj.get("status", {}).get("resourceClaimStatuses", ()))
-        named = (self._objects.get(CLAIMS, f"{pod.namespace}/{each.get('resourceClaimName')}") for each in entries)
-        return [*filter(None, named), *self._objects.extended_resource_claims(pod.uid)]
+        return self._named_claims(pod) + self._objects.extended_resource_claims(pod.uid)
+
+    def _named_claims(self, pod: PodInfo) -> list[Object]:
+        return list(filter(None, (self._objects.get(CLAIMS, f"{pod.namespace}/{name}") for name in claim_names(pod.obj))))
 
     def _replace(self, before: Sequence[Object], after: Sequence[Object]) -> Undo:
         for claim in before:
@@ -63,10 +59,6 @@ class ClaimMoves:
         for claim in after:
             self._objects.set(CLAIMS, claim)
         return partial(self._replace, after, before)
-
-
-def _other_consumers(claim: Object, pod: PodInfo) -> list[Object]:
-    return [each for each in consumers_of(claim) if each["uid"] != pod.uid]
 
 
 def _slices_by_node(view: View) -> dict[str, list[Object]]:

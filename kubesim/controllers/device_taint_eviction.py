@@ -8,7 +8,7 @@ Upstream: pkg/controller/devicetainteviction/device_taint_eviction.go (claimEvic
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from kubesim.api.device_claims import CLAIMS, RULES, SLICES, allocation_results, current_slices, pool_id, rule_selects
+from kubesim.api.device_claims import CLAIMS, RULES, SLICES, allocation_results, claim_names, current_slices, pool_id, rule_selects
 from kubesim.api.meta import is_terminating, key_of, namespace_of, uid_of
 from kubesim.api.release import Release
 from kubesim.api.tolerations import tolerates
@@ -113,8 +113,8 @@ class DeviceTaintEvictionController(ControllerBase):
         if pod is None or not pod["spec"].get("nodeName"):
             return None
         deadlines_ns: list[int] = []
-        for entry in (*pod["spec"].get("resourceClaims", ()), *pod["status"].get("resourceClaimStatuses", ())):
-            claim = view.get(CLAIMS, f"{namespace_of(pod)}/{entry.get('resourceClaimName')}") or {}
+        for name in claim_names(pod):
+            claim = view.get(CLAIMS, f"{namespace_of(pod)}/{name}") or {}
             if any(each["uid"] == uid_of(pod) for each in claim.get("status", {}).get("reservedFor", ())):
                 deadlines_ns += self._deadlines_ns(claim, view)
         return min(deadlines_ns, default=None)

@@ -8,6 +8,7 @@ Upstream: pkg/controller/resourceclaim/controller.go (syncPod, handleClaim).
 
 from collections.abc import Iterable, Mapping
 
+from kubesim.api.device_claims import CLAIMS, TEMPLATES
 from kubesim.api.meta import annotations_of, controller_reference, is_controlled_by, is_terminating, key_of, owner_references_of, phase_of
 from kubesim.apiserver.requests import Request, create, update_status
 from kubesim.client.informer import reads_fields, requires_spec_field
@@ -15,7 +16,6 @@ from kubesim.controllers.common.ownership import failure_callback
 from kubesim.controllers.manager.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.types import Object
 
-CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
 POD_CLAIM_NAME_ANNOTATION = "resource.kubernetes.io/pod-claim-name"  # names a claim's entry in the Pod's ``spec.resourceClaims``
 GENERATE_NAME_LENGTH_MAX = 57
 TERMINAL_PHASES = ("Succeeded", "Failed")

@@ -10,12 +10,13 @@ Upstream: pkg/controller/resourceclaim/controller.go (syncClaim).
 
 from collections.abc import Iterable, Mapping
 
+from kubesim.api.device_claims import CLAIMS
 from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.apiserver.requests import delete, update, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.common.confirm import ConfirmedAbsences
 from kubesim.controllers.manager.contract import DONE, ControllerBase, Indexes, Mapper, RequestBatch, Result, View, enqueue_own_key
-from kubesim.controllers.resource_claim import CLAIMS, TERMINAL_PHASES, pod_of_claim
+from kubesim.controllers.resource_claim import TERMINAL_PHASES, pod_of_claim
 from kubesim.types import Object
 
 FINALIZER = "resource.kubernetes.io/delete-protection"

@@ -26,9 +26,14 @@ def resources_by_request(resources: Mapping[str, Object]) -> dict[str, str]:
 
 
 class DeviceAmounts:
-    """Adds devices to the amounts of nodes and Pods. ``objects(resource)`` lists the cluster's objects of a resource."""
+    """Adds devices to the amounts of nodes and Pods. ``objects(resource)`` lists the cluster's objects of a resource.
+
+    Attributes:
+        partly_counted: The resources of which some devices are left out.
+    """
 
     def __init__(self, objects: Callable[[str], Iterable[Object]]) -> None:
+        self.partly_counted: set[str] = set()
         self._by_request: dict[str, str] = {}
         self._nodes: dict[str, Object] = {}
         self._by_node: dict[str, Counter[str]] = defaultdict(Counter)
@@ -47,11 +52,17 @@ class DeviceAmounts:
         for claim in objects(CLAIMS):
             if uid := next((each["uid"] for each in consumers_of(claim) if each["uid"] in active), ""):
                 holders |= dict.fromkeys(devices.held_devices(claim), uid)
-        for device in filter(devices.is_whole, devices.published_devices(objects(SLICES))):
-            if node := self._nodes.get(device.node_name):
-                counted = [each for each in devices.resources_of(device, resources) if not has_device_plugin(node, each)]
-                self._by_node[device.node_name].update(counted)
-                self._by_pod[holders.get(device.id, "")].update(counted)
+        for device in devices.published_devices(objects(SLICES)):
+            for resource in devices.resources_of(device, resources):
+                if device.node_name and devices.is_whole(device) and not has_device_plugin(self._nodes.get(device.node_name, {}), resource):
+                    self._by_node[device.node_name][resource] += 1
+                    self._by_pod[holders.get(device.id, "")][resource] += 1
+                else:
+                    self.partly_counted.add(resource)
+
+    def resource_of(self, name: str) -> str:
+        """Return the resource for which a request counts. That differs from its name only for the second name of a class."""
+        return self._by_request.get(name, name)
 
     def allocatable(self, node: Object) -> dict[str, int]:
         """Return a node's allocatable amounts, with its devices."""
@@ -65,5 +76,5 @@ class DeviceAmounts:
         result = Counter(self._by_pod.get(uid_of(pod)) if node else None)
         for name, amount in requests.items():
             if node is None or name not in self._by_request or has_device_plugin(node, name):
-                result[self._by_request.get(name, name)] += amount
+                result[self.resource_of(name)] += amount
         return result

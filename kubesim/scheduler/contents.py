@@ -258,7 +258,7 @@ class EngineState:
         if self.open_trials:
             self.recorder.release(info.uid)  # runs Unreserve if the Pod was reserved in an open trial
             self.recorder.save_pod(info)
-        if info.facts.features & DEVICES:
+        if self.objects.device_classes or info.facts.features & DEVICES:  # a Pod that came before its class is not marked
             for claim in self.objects.extended_resource_claims(info.uid):
                 self.remove_object("resourceclaims", claim)
         if self.nominator:

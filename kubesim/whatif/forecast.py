@@ -7,12 +7,15 @@ cluster, and each change can be undone. A *trial* is a block of tentative change
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
-from kubesim.api.meta import name_of, namespace_of, uid_of, with_field, with_metadata, without_field
+from kubesim.api.device_claims import claim_names, without_consumer
+from kubesim.api.meta import is_controlled_by, name_of, namespace_of, uid_of, with_field, with_metadata, without_field
 from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
 from kubesim.observe.waits.pods import without_preemption
 from kubesim.scheduler import PodInfo, SchedulingEngine, Trial, as_pending
 from kubesim.scheduler.pending import PendingCause, PodSources
+from kubesim.scheduler.state import DEVICES
+from kubesim.scheduler.state.resource_claims import is_reserved_for
 from kubesim.types import Object
 from kubesim.whatif.pods import is_movable
 
@@ -94,11 +97,17 @@ class Forecast:
             trial.add_pod(pod, node)
 
     def remove_pod(self, pod: Object) -> None:
-        """Take a Pod off its node. The claims that were generated for it become unbound."""
+        """Take a Pod off its node. The claims of its ephemeral volumes become unbound, and it releases its devices."""
         with self._change():
             self._engine.remove_pod(pod)
-        for resource, claim in self._generated_claims(pod):
-            self._engine.set_object(resource, _unbound(claim))
+        prefix = f"{namespace_of(pod)}/"
+        for volume in pod["spec"].get("volumes", ()):
+            if "ephemeral" in volume and (claim := self._engine.get_object(CLAIMS, f"{prefix}{name_of(pod)}-{volume['name']}")):
+                self._engine.set_object(CLAIMS, _unbound(claim))
+        for name in claim_names(pod):
+            claim = self._engine.get_object(DEVICE_CLAIMS, prefix + name)
+            if claim and (is_reserved_for(claim, uid_of(pod)) or is_controlled_by(claim, pod)):
+                self._engine.set_object(DEVICE_CLAIMS, without_consumer(claim, uid_of(pod)))
 
     def place(self, pods: Iterable[Object], stop_at_first_failure: bool = False) -> UnplacedPods:
         """Schedule Pods in order, and return those that fit nowhere, each with the scheduler's message."""
@@ -134,7 +143,10 @@ class Forecast:
             for pod, node in moves:
                 if not self.fits(pod, node):
                     return False
-                trial.add_pod(pod, node)
+                if not self._engine.parse(pod).facts.features & DEVICES:
+                    trial.add_pod(pod, node)
+                elif not self._engine.schedule(_alone_and_pending(pod), node_name=node).node_name:  # Reserve takes the devices
+                    return False
         return True
 
     def drain(self, name: str) -> UnplacedPods:
@@ -150,7 +162,7 @@ class Forecast:
         return unplaced
 
     def make_replica(self, pod: Object, name: str) -> Object:
-        """Return another replica of a Pod, with the given name, and without ephemeral volumes or devices.
+        """Return another replica of a Pod, with the given name, and without ephemeral volumes.
 
         The replica of a StatefulSet's Pod gets PersistentVolumeClaims of its own, which are added to the engine.
         """
@@ -166,16 +178,18 @@ class Forecast:
                     self._engine.set_object(CLAIMS, _renamed(_unbound(claim), new_name))
             if "ephemeral" not in volume:
                 volumes.append(volume)
-        spec = without_field(pod["spec"], ("resourceClaims",))
-        return {**_renamed(pod, name), "spec": {**spec, "volumes": volumes}, "status": {}}
+        return self._with_own_devices({**_renamed(pod, name), "spec": {**pod["spec"], "volumes": volumes}}, pod)
 
-    def _generated_claims(self, pod: Object) -> Iterator[tuple[str, Object]]:
-        """Yield (resource, claim) for the claims that were created for this Pod: for its ephemeral volumes and its devices."""
-        names = [(CLAIMS, f"{name_of(pod)}-{each['name']}") for each in pod["spec"].get("volumes", ()) if "ephemeral" in each]
-        names += [(DEVICE_CLAIMS, each.get("resourceClaimName")) for each in pod["status"].get("resourceClaimStatuses", ())]
-        for resource, name in names:
-            if claim := self._engine.get_object(resource, f"{namespace_of(pod)}/{name}"):
-                yield resource, claim
+    def _with_own_devices(self, replica: Object, pod: Object) -> Object:
+        """Give a replica copies of the ResourceClaims that were made for its Pod from templates."""
+        statuses = []
+        for entry in pod["status"].get("resourceClaimStatuses", ()):
+            if claim := self._engine.get_object(DEVICE_CLAIMS, f"{namespace_of(pod)}/{entry.get('resourceClaimName')}"):
+                entry = {**entry, "resourceClaimName": f"{name_of(replica)}/{entry['name']}"}
+                claim = with_metadata(_renamed(_unbound(claim), entry["resourceClaimName"]), ownerReferences=[{"uid": uid_of(replica)}])
+                self._engine.set_object(DEVICE_CLAIMS, claim)
+            statuses.append(entry)
+        return {**replica, "status": {"resourceClaimStatuses": statuses} if statuses else {}}
 
 
 def _alone_and_pending(pod: Object) -> Object:

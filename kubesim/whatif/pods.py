@@ -4,15 +4,14 @@ They find a Pod's workload, the reason why it is pending, and the total resource
 """
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from kubesim.api.conditions import get_condition
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.api.reading.documents import value_at
-from kubesim.api.resizes import effective_pod_spec
-from kubesim.api.resources import CPU, MEMORY, node_amounts, pod_requests
+from kubesim.api.resources import CPU, MEMORY, pod_requests
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.controllers.attach_detach import SINGLE_NODE_MODES
@@ -180,28 +179,6 @@ def why_pending(pod: Object) -> Reason:
         return Reason(message, quote=message if _FIT_ERROR.match(message) else "")
     scheduler = str(pod["spec"].get("schedulerName"))
     return Reason(f"the scheduler {scheduler} has not handled the Pod", ABSENT_SCHEDULER, scheduler)
-
-
-def total_requests(pods: Iterable[Object]) -> Counter[str]:
-    """Return the total requests of Pods: CPU in millicores, other resources in their base units, and the Pod count as ``pods``."""
-    total: Counter[str] = Counter()
-    for pod in pods:
-        total.update(pod_requests(effective_pod_spec(pod)))
-        total["pods"] += 1
-    return total
-
-
-def free_resources(cluster: Cluster, pods: Iterable[Object]) -> dict[str, Counter[str]]:
-    """Return each node's allocatable resources minus the requests of these Pods."""
-    placed = defaultdict(list)
-    for pod in pods:
-        if not is_terminal(pod):
-            placed[node_of(pod)].append(pod)
-    free = {}
-    for node in cluster.objects("nodes"):
-        allocatable = Counter(node_amounts(node["status"].get("allocatable", {})))
-        free[name_of(node)] = allocatable - total_requests(placed[name_of(node)])
-    return free
 
 
 def without_requests_sentence(counts: Counter[str], total: int) -> str:

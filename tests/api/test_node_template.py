@@ -1,7 +1,8 @@
 """A fresh node has what the nodes of its pool have in common."""
 
+from kubesim.api.device_claims import SLICES
 from kubesim.api.node_labels import HOSTNAME, ZONE
-from kubesim.api.node_template import SLICES, NodeTemplates
+from kubesim.api.node_template import NodeTemplates
 from kubesim.api.storage_driver import CSI_NODES
 
 DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}

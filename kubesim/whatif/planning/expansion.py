@@ -20,11 +20,12 @@ from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.hook_checks import HookOutcome, install_and_try_hooks
 from kubesim.whatif.isolation import run_until_idle
 from kubesim.whatif.new_nodes import join
+from kubesim.whatif.planning.amounts import Amounts
 from kubesim.whatif.planning.needs import NodeSupply, needs_of
 from kubesim.whatif.planning.offers import Offer, Outcome, outcome_of
 from kubesim.whatif.planning.search import Counts, Need
 from kubesim.whatif.planning.spare import SpareCapacity
-from kubesim.whatif.pods import free_resources, has_scheduler, is_active, is_replaceable, node_of, why_pending, workload_of
+from kubesim.whatif.pods import has_scheduler, is_active, is_replaceable, node_of, why_pending, workload_of
 from kubesim.workload.hooks import Stages
 
 ROLLOUT_TIMEOUT = "6h"
@@ -107,7 +108,7 @@ class Expansion:
             placed += hook.placed
             unplaced += [(pod, hook.reason) for pod in hook.pending]
         reasons |= {hook.workload: hook.reason for hook in self.hooks if hook.reason}
-        outcome = outcome_of(placed, unplaced, workload_name, spare.simulated(self._cluster))
+        outcome = outcome_of(placed, unplaced, workload_name, spare.simulated(self._cluster), Amounts(self._cluster))
         return outcome._replace(reasons=reasons)  # these also cover Pods that were never created, or have a node and are not ready
 
     def forecast_and_new_pods(self) -> tuple[Forecast, list[Object]]:
@@ -133,7 +134,7 @@ class Expansion:
         """
         names = self.apply((1,) * len(self._offers), cordoned=True)
         daemons = [pod for pod in self._cluster.objects("pods") if is_daemon_or_mirror(pod)]
-        free = free_resources(self._cluster, daemons)
+        free = Amounts(self._cluster).free(daemons)
         supplies = []
         for name, offer in zip(names, self._offers):
             uncordoned_node = {**self._cluster.get("Node", name), "spec": offer.template.node["spec"]}
@@ -151,9 +152,10 @@ class Expansion:
             return new_controller is not None and new_controller != controller_of(pod)
 
         old_pods = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or is_daemon_or_mirror(pod))
-        free = free_resources(cluster, filterfalse(is_replaced_by_rollout, old_pods))
+        amounts = Amounts(cluster)
+        free = amounts.free(filterfalse(is_replaced_by_rollout, old_pods))
         existing_nodes = [NodeSupply(node, free[name_of(node)]) for node in cluster.objects("nodes")]
-        return needs_of(wanted, supplies, existing_nodes)
+        return needs_of(wanted, supplies, existing_nodes, amounts)
 
 
 def _later_stateful_pods(cluster: Cluster, pod: Object) -> Iterator[str]:

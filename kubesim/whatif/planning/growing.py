@@ -24,6 +24,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
 from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.isolation import SimulationRunner
+from kubesim.whatif.planning.amounts import Amounts
 from kubesim.whatif.planning.expansion import Expansion
 from kubesim.whatif.planning.needs import NodeSupply
 from kubesim.whatif.planning.offers import GreedyNodeChooser, Outcome, offers_of, outcome_of
@@ -46,7 +47,7 @@ class NodeAdditionSearch:
         self._spare = spare
         self._runner = runner
         self._pool_sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.contains_node(node))
-        self.offers = offers_of(cluster, pools)
+        self.offers = offers_of(cluster, pools, stages.main)
         self.expansion = Expansion(cluster, stages, self.offers)
         self._no_nodes = (0,) * len(self.offers)
         self.outcome = cache(self._simulate_on_copy)
@@ -107,7 +108,7 @@ class NodeAdditionSearch:
         """Return the cheapest choice that the forecast finds, and its predicted outcome."""
         forecast, pods = self.expansion.forecast_and_new_pods()
         workloads = {uid_of(pod): workload_of(self._cluster, pod) for pod in pods}
-        outcome = cache(partial(self._predict_outcome, forecast, pods, workloads))
+        outcome = cache(partial(self._predict_outcome, forecast, pods, workloads, Amounts(self._cluster)))
         start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self._no_nodes)
         needs = self._needs(pods, outcome(start))
         best = self._search_cheaper(start, outcome, needs, self._prediction_budget(forecast, len(pods))).best
@@ -120,7 +121,9 @@ class NodeAdditionSearch:
             placement_count += sum(len(forecast.pods(name)) for name in forecast.nodes)
         return prediction_budget(placement_count, len(self._spare.losses(forecast)))
 
-    def _predict_outcome(self, forecast: Forecast, pods: list[Object], workloads: dict[str, str], counts: Counts) -> Outcome:
+    def _predict_outcome(
+        self, forecast: Forecast, pods: list[Object], workloads: dict[str, str], amounts: Amounts, counts: Counts
+    ) -> Outcome:
         """Add the chosen nodes to the forecast, place ``pods``, and undo both. ``workloads`` maps each Pod's uid to its workload."""
         with forecast.trial():
             for offer, supply, count in zip(self.offers, self.supplies, counts):
@@ -129,7 +132,7 @@ class NodeAdditionSearch:
             unplaced = forecast.place(pods)  # the Pods that fit nowhere, each with the scheduler's message
             unplaced_uids = {uid_of(pod) for pod, _ in unplaced}
             placed = [pod for pod in pods if uid_of(pod) not in unplaced_uids]
-            return outcome_of(placed, unplaced, lambda pod: workloads[uid_of(pod)], self._spare.predicted(forecast))
+            return outcome_of(placed, unplaced, lambda pod: workloads[uid_of(pod)], self._spare.predicted(forecast), amounts)
 
 
 def _is_worth_growing(simulated: Outcome, predicted: Outcome, simulation_budget: int) -> bool:

@@ -14,8 +14,9 @@ import orjson
 from kubesim.api.meta import labels_of, name_of
 from kubesim.kubelet.admission import matches_node, tolerates
 from kubesim.types import Object
+from kubesim.whatif.planning.amounts import Amounts
 from kubesim.whatif.planning.search import Need
-from kubesim.whatif.pods import node_of, total_requests
+from kubesim.whatif.pods import node_of
 
 
 class NodeSupply(NamedTuple):
@@ -32,12 +33,12 @@ class NodeSupply(NamedTuple):
         return matches_node(spec, dict(labels_of(self.node)), name_of(self.node)) and all(tolerates(spec, taint) for taint in taints)
 
 
-def needs_of(pods: Iterable[Object], options: Sequence[NodeSupply], fixed: Sequence[NodeSupply]) -> list[Need]:
+def needs_of(pods: Iterable[Object], options: Sequence[NodeSupply], fixed: Sequence[NodeSupply], amounts: Amounts) -> list[Need]:
     """Return the resources that the chosen ``options`` must supply in addition to the ``fixed`` nodes.
 
     Totals are computed for all Pods, and for each group of Pods that selectors, affinity or taints confine to a subset of nodes.
     """
-    requests_by_nodes = _requests_by_usable_nodes(pods, [*options, *fixed])
+    requests_by_nodes = _requests_by_usable_nodes(pods, [*options, *fixed], amounts)
     all_usable = frozenset[str]().union(*requests_by_nodes)
     needs = []
     for names in dict.fromkeys([*requests_by_nodes, all_usable]):
@@ -52,13 +53,13 @@ def needs_of(pods: Iterable[Object], options: Sequence[NodeSupply], fixed: Seque
     return needs
 
 
-def _requests_by_usable_nodes(pods: Iterable[Object], supplies: list[NodeSupply]) -> dict[frozenset[str], Counter[str]]:
+def _requests_by_usable_nodes(pods: Iterable[Object], supplies: list[NodeSupply], amounts: Amounts) -> dict[frozenset[str], Counter[str]]:
     """Map a set of node names to the total requests of the Pods that may use exactly those nodes."""
     requests = defaultdict[frozenset[str], Counter[str]](Counter)
     for group in _by_constraints(pods):
         current_nodes = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
         usable = (name_of(each.node) for each in supplies if name_of(each.node) in current_nodes or each.admits(group[0]))
-        requests[frozenset(usable)] += total_requests(group)
+        requests[frozenset(usable)] += amounts.requests(group)
     return requests
 
 

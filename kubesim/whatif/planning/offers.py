@@ -9,14 +9,18 @@ from collections.abc import Callable, Iterable, Iterator, KeysView, Sequence
 from itertools import count, cycle, islice
 from typing import NamedTuple
 
+from kubesim.api.device_claims import SLICES
+from kubesim.api.meta import name_of
 from kubesim.api.node_template import NodeTemplate, NodeTemplates
+from kubesim.api.reading.documents import value_at
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
 from kubesim.whatif.forecast import UnplacedPods
+from kubesim.whatif.planning.amounts import Amounts
 from kubesim.whatif.planning.needs import NodeSupply
 from kubesim.whatif.planning.search import Counts
 from kubesim.whatif.planning.spare import EPSILON, Shortage
-from kubesim.whatif.pods import total_requests
+from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool, name_prefix
 
 SINGLE_STEP_ROUNDS = 4  # after this many rounds, the minimum step doubles in each round
@@ -44,6 +48,7 @@ class Outcome(NamedTuple):
         pending: The number of pending Pods, by workload.
         reasons: Why each incomplete workload does not run.
         samples: One pending Pod of each workload.
+        requests: Those of each sample.
         used: The sum of the placed Pods' requests.
         shortage: The missing spare capacity.
     """
@@ -52,6 +57,7 @@ class Outcome(NamedTuple):
     pending: Counter[str]
     reasons: dict[str, str]
     samples: dict[str, Object]
+    requests: dict[str, Counter[str]]
     used: Counter[str]
     shortage: Shortage
 
@@ -60,27 +66,42 @@ class Outcome(NamedTuple):
         """The workloads that do not run completely."""
         return self.reasons.keys()
 
+    def pending_requests(self, workloads: Iterable[str]) -> Counter[str]:
+        """Return the total requests of the pending Pods of some workloads, without those that are zero."""
+        total: Counter[str] = Counter()
+        for name in workloads:
+            total += Counter({resource: amount * self.pending[name] for resource, amount in self.requests[name].items()})
+        return total
+
     def is_as_good_as(self, goal: "Outcome") -> bool:
         """Whether it completes the same workloads as ``goal``, places as many Pods of the others, and keeps as much spare capacity."""
         places_as_many = all(self.placed[name] >= goal.placed[name] for name in goal.incomplete)
         return self.incomplete <= goal.incomplete and places_as_many and self.shortage.is_within(goal.shortage)
 
 
-def outcome_of(placed: list[Object], unplaced: UnplacedPods, workload_of: Callable[[Object], str], shortage: Shortage) -> Outcome:
+def outcome_of(
+    placed: list[Object], unplaced: UnplacedPods, workload_of: Callable[[Object], str], shortage: Shortage, amounts: Amounts
+) -> Outcome:
     """Sum up the Pods by workload. Each of the ``unplaced`` ones comes with the reason."""
+    samples = {workload_of(pod): pod for pod, _ in unplaced}
     return Outcome(
         placed=Counter(map(workload_of, placed)),
         pending=Counter(workload_of(pod) for pod, _ in unplaced),
         reasons={workload_of(pod): why for pod, why in unplaced},
-        samples={workload_of(pod): pod for pod, _ in unplaced},
-        used=total_requests(placed),
+        samples=samples,
+        requests={name: amounts.requests([pod]) for name, pod in samples.items()},
+        used=amounts.requests(placed),
         shortage=shortage,
     )
 
 
-def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
-    """Return an offer for each pool and zone, the most expensive first."""
-    templates = NodeTemplates(cluster.objects)
+def offers_of(cluster: Cluster, pools: Sequence[Pool], manifest: Manifest) -> list[Offer]:
+    """Return an offer for each pool and zone, the most expensive first. The ``manifest`` may give the present nodes their devices."""
+    given = [
+        item.object for item in manifest.items if item.object.get("kind") == "ResourceSlice" and value_at(item.object, "spec.pool.name")
+    ]
+    slices = {name_of(each): each for each in (*cluster.objects(SLICES), *given)}
+    templates = NodeTemplates(lambda resource: slices.values() if resource == SLICES else cluster.objects(resource))
     offers = []
     for pool in sorted(pools, key=lambda pool: -pool.price):
         existing_nodes = list(filter(pool.contains_node, templates.nodes))
@@ -117,7 +138,7 @@ class GreedyNodeChooser:
     def _step_for_pods(self, counts: Counts, step_min: int) -> Counts | None:
         """Return the step that places the most pending Pods for its price, or None if none places any."""
         before = self._outcome(counts)
-        pending_requests = total_requests(before.samples[name] for name in before.pending.elements())
+        pending_requests = before.pending_requests(before.pending)
 
         def gain(after: Outcome) -> float:
             """Return the fraction of the pending requests that is now placed, summed over the resources."""
@@ -158,10 +179,8 @@ class GreedyNodeChooser:
         """Return, by the index of each offer that can take some of the pending Pods, how many of its nodes those Pods would fill."""
         node_counts = {}
         for index, supply in enumerate(self._supplies):
-            fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and total_requests([pod]) <= supply.free}
-            fitting_pods = (before.samples[name] for name in before.pending.elements() if name in fitting)
-            demand = +total_requests(fitting_pods)  # the unary plus drops zero amounts
-            if demand:
+            fitting = (name for name, pod in before.samples.items() if supply.admits(pod) and before.requests[name] <= supply.free)
+            if demand := before.pending_requests(fitting):
                 node_counts[index] = max(amount // supply.free[name] for name, amount in demand.items())
         return node_counts
 

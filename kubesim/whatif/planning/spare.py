@@ -192,7 +192,7 @@ def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> UnplacedPods:
 
 def _is_confined_to(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
     """Whether a Pod can run only on ``nodes``: it would fit on no other node even if it requested no resources."""
-    spec = {key: value for key, value in pod["spec"].items() if key not in ("initContainers", "resources", "overhead")}
+    spec = {key: value for key, value in pod["spec"].items() if key not in ("initContainers", "resources", "overhead", "resourceClaims")}
     without_requests = {**pod, "spec": {**spec, "containers": [{"name": "main"}]}}
     with forecast.trial():
         forecast.remove_nodes(nodes)
