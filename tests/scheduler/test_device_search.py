@@ -53,7 +53,8 @@ def test_skipping_equal_devices_and_counting_first_change_no_result(devices, wis
     for requests, constraints in wishes:
         bodies = [request(f"r{index}", *texts, count=count, **more) for index, (texts, count, more) in enumerate(requests)]
         claims.append(claim(f"c{len(claims)}", *bodies, constraints=constraints))
-    in_use = Usage(sum(1 << index for index in used if index < len(listed)))
+    allocated = sum(1 << index for index in used if index < len(listed))
+    in_use = Usage(allocated, allocated)
     found = outcome(pools, in_use, claims)
     with mock.patch.object(Match, "alike", lambda self, position: 1 << position), mock.patch.object(Match, "demands", ()):
         assert found == outcome(pools, in_use, claims)

@@ -94,9 +94,10 @@ class ClaimState:
         self.pod = pod
         self.classes = classes
         self.claims = claims
-        self.unallocated = tuple(claim for claim in claims if not allocation_of(claim))
-        selectors = ((allocation_of(claim) or {}).get("nodeSelector") for claim in claims)
+        self.unallocated = tuple([claim for claim in claims if not allocation_of(claim)])
+        selectors = [allocation.get("nodeSelector") for claim in claims if (allocation := allocation_of(claim))]
         self.node_terms = [terms for terms in map(compile_terms, selectors) if terms is not None]
+        self.new_claims: dict[tuple[str, ...], Object] = {}  # by the extended resources that devices serve on some node
         self.errors: list[Rejection] = []
 
 
@@ -128,6 +129,7 @@ class DynamicResources(Plugin):
         self._reserved: dict[str, Reservation] = {}
         # The Pods whose last device search raised an error. Deleting the slice or node that caused the error requeues them.
         self._failed_uids: set[str] = set()
+        self._last_prepared: tuple[tuple[object, ...], Prepared | Skip] = (), SKIP
 
     def signature(self, pod: PodInfo) -> Hashable:
         """Return the key under which Pods share cached results: what their claims ask for, and the state of the devices."""
@@ -180,7 +182,17 @@ class DynamicResources(Plugin):
             problem = self._claim_problem(pod, claim)
             if problem:
                 return Rejection(UNRESOLVABLE, (problem,))
-        return Prepared(ClaimState(pod, tuple(claims), classes))
+        prepared = Prepared(ClaimState(pod, tuple(claims), classes))
+        self._last_prepared = self._inputs_of(pod), prepared
+        return prepared
+
+    def _inputs_of(self, pod: PodInfo) -> tuple[object, ...]:
+        return pod, pod.obj, self.objects.version("resourceclaims"), self.objects.version("deviceclasses")
+
+    def _prepared(self, pod: PodInfo) -> Prepared | Rejection | Skip:
+        """Return the result of PreFilter again, for the later steps of a cycle."""
+        inputs, prepared = self._last_prepared
+        return prepared if inputs == self._inputs_of(pod) else self.pre_filter(pod)
 
     def _claim_problem(self, pod: PodInfo, claim: Object) -> str:
         """Return why the claim rules out every node, or ""."""
@@ -208,19 +220,22 @@ class DynamicResources(Plugin):
         classes = {name: value for name, value in state.classes.items() if not self.allocatable_N(name)[row]}
         if not classes:
             return state.unallocated
-        requests, _ = requests_and_mappings(pod.facts.spec, classes)
-        return (*state.unallocated, new_claim(pod.obj, pod.uid, requests))
+        if (names := tuple(classes)) not in state.new_claims:
+            requests, _ = requests_and_mappings(pod.facts.spec, classes)
+            state.new_claims[names] = new_claim(pod.obj, pod.uid, requests)
+        return (*state.unallocated, state.new_claims[names])
 
     def allocatable_N(self, resource: str) -> Ints:
         """Return how much of an extended resource the device plugin of each row serves."""
         column = self.table.column(resource)  # it may replace the array
         return self.table.allocatable_NR[:, column]
 
-    def _scores(self, state: ClaimState, index: Ints) -> Ints:
+    def _scores(self, state: ClaimState, rows: RowsOrAll) -> Ints:
         """Return the inventory's score of each row. Rows whose device plugins serve the same resources need the same claims."""
+        index = self.table.index(rows)
         if len(index) and not any(np.count_nonzero(self.allocatable_N(name)) for name in state.classes):
             claims = self._claims_to_allocate(state, index[0])
-            return self.inventory.scores(claims)[index] if claims else np.zeros(len(index), np.int64)
+            return self.table.take(self.inventory.scores(claims), rows) if claims else np.zeros(len(index), np.int64)
         plugin_bits_K = np.zeros(len(index), np.int64)
         for bit, name in enumerate(state.classes):
             plugin_bits_K |= (self.allocatable_N(name)[index] > 0) << bit
@@ -234,7 +249,7 @@ class DynamicResources(Plugin):
     def filter(self, state: ClaimState, rows: RowsOrAll) -> Ints:
         table, index = self.table, self.table.index(rows)
         # A negative score means that the claims cannot be allocated on that row; FAILED means that the search raised an error.
-        scores_K = self._scores(state, index)
+        scores_K = self._scores(state, rows)
         codes_K = np.where(scores_K < 0, NO_DEVICES, 0)
         for terms in state.node_terms:
             matches_K = reduce(or_, (term_matches_rows(term, table, rows) for term in terms), np.zeros(len(index), bool))
@@ -251,10 +266,11 @@ class DynamicResources(Plugin):
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
             return () if isinstance(outcome, Skip) else None
-        scores_N = self._scores(outcome.state, self.table.index(None))
-        needs_filter = outcome.state.node_terms or np.count_nonzero(scores_N == FAILED)
-        rejected_N = self.filter(outcome.state, None) != 0 if needs_filter else scores_N < 0
-        return None if outcome.state.errors else (Reject(grown(rejected_N, self.table.capacity)),)
+        state = outcome.state
+        scores_N = self._scores(state, None)
+        needs_filter = state.node_terms or np.count_nonzero(scores_N == FAILED)
+        rejected_N = self.filter(state, None) != 0 if needs_filter else scores_N < 0
+        return None if state.errors else (Reject(grown(rejected_N, self.table.capacity)),)
 
     def filter_row(self, state: ClaimState, row: int) -> int:
         if self.table.nodes[row] is None:
@@ -295,16 +311,14 @@ class DynamicResources(Plugin):
         return prepared.state if isinstance(prepared, Prepared) else None
 
     def score(self, state: ClaimState | None, rows: RowsOrAll) -> Ints:
-        index = self.table.index(rows)
         if state is None or not state.unallocated:
-            return np.zeros(len(index), np.int64)
-        return np.where(self.filter(state, rows) == 0, self._scores(state, index) + _allocated_score(state), 0)
+            return self.table.zeros(rows)
+        return np.where(self.filter(state, rows) == 0, self._scores(state, rows) + _allocated_score(state), 0)
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step] | None:
         """Return no step if all nodes would score 0, and otherwise None, so that ``score`` is called."""
-        claims = claims_of(pod, self.objects)
-        if isinstance(claims, str):
-            return ()
+        prepared = self._prepared(pod)
+        claims = prepared.state.claims if isinstance(prepared, Prepared) else ()
         return None if any(request.get("firstAvailable") for claim in claims for request in _requests_of(claim)) else ()
 
     def score_row(self, state: ClaimState | None, row: int) -> int:
@@ -342,7 +356,8 @@ class DynamicResources(Plugin):
         return bool(pod.facts.features & DEVICES)
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
-        prepared = self.pre_filter(pod)
+        self._failed_uids.discard(pod.uid)
+        prepared = self._prepared(pod)
         if not isinstance(prepared, Prepared):
             return prepared if isinstance(prepared, Rejection) else None
         state: ClaimState = prepared.state

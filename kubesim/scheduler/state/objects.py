@@ -212,6 +212,8 @@ class Objects:
 
     def device_classes_for(self, requests: Mapping[str, int]) -> dict[str, str]:
         """Return the DeviceClass of each requested resource that devices can serve."""
+        if self.device_classes.keys().isdisjoint(requests):
+            return {}
         return {name: self.device_classes[name] for name in sorted(requests) if requests[name] and name in self.device_classes}
 
     def extended_resource_claims(self, pod_uid: str) -> list[Object]:

@@ -53,9 +53,8 @@ def _result(claim: Object, assignment: Assignment, device: Device) -> Object:
         result["adminAccess"] = True
     if request.body.get("tolerations"):
         result["tolerations"] = request.body["tolerations"]
-    for field in COPIED_FIELDS:
-        if device.obj.get(field):
-            result[field] = device.obj[field]
+    if not device.obj.keys().isdisjoint(COPIED_FIELDS):
+        result |= {field: device.obj[field] for field in COPIED_FIELDS if device.obj.get(field)}
     if assignment.share is not None:
         result["shareID"] = share_id(claim, request.name, device)
         result["consumedCapacity"] = as_quantities(device, assignment.share)
@@ -67,6 +66,8 @@ def _config(claim: Object, requests: Sequence[DeviceRequest]) -> list[Object]:
 
     An entry that applies to all requests omits ``requests``.
     """
+    if not device_spec(claim).get("config") and not any(each.class_spec.get("config") for each in requests):
+        return []
     configs: list[Object] = []
     for class_name, class_spec in {each.class_name: each.class_spec for each in requests}.items():
         for config in class_spec.get("config") or ():

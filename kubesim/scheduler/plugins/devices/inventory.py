@@ -28,9 +28,10 @@ from kubesim.scheduler.state.extended_resources import classes_by_resource
 from kubesim.scheduler.state.resource_claims import allocation_of
 from kubesim.types import Object
 
-UNKNOWN = -3  # in place of any result
+UNKNOWN = -3  # in place of any result, and lower than all
 ANY_NODE = ""  # the node name under which slices without ``spec.nodeName`` are indexed
 KINDS_MAX = 256  # shrinks to 1
+SOLUTIONS_MAX = 128  # of one kind; shrinks to 1
 SPARE_STATES = 4096  # the states and views that are kept beyond two for each row; shrinks to 0
 
 State = tuple[Layout, Usage]
@@ -48,10 +49,10 @@ class ByState:
         if len(self._result_S) < len(states):
             self._result_S = np.concatenate((self._result_S, np.full(len(states), UNKNOWN)))
         result_N = self._result_S.take(state_N)
-        unknown = state_N[result_N == UNKNOWN]
-        if not len(unknown):
+        if not len(result_N) or result_N[first_row := result_N.argmin()] != UNKNOWN:
             return result_N
-        for state in dict.fromkeys(unknown.tolist()):
+        first_state = state_N.item(first_row)  # it may be that of many rows, which need not all be listed
+        for state in dict.fromkeys([first_state, *state_N[(result_N == UNKNOWN) & (state_N != first_state)].tolist()]):
             self._result_S[state] = self._evaluate(*states[state])
         return self._result_S.take(state_N)
 
@@ -62,12 +63,16 @@ class ClaimKind:
     def __init__(self, parsed: ParsedClaims | None) -> None:
         self.parsed = parsed
         self._matches: dict[Layout, Match] = {}
+        self._solutions: dict[State, list[Assignment] | None] = {}
         self.scores = ByState(self._score)
         self.copies = ByState(lambda layout, usage: copies_max(self._match(layout), usage, UNLIMITED) if parsed else UNLIMITED)
 
     def search(self, layout: Layout, usage: Usage) -> list[Assignment] | None:
         """Return the devices for the claims in a state. Raises DeviceError, whose message names other claims and devices."""
-        return Search(self._match(layout), usage).run()
+        if (layout, usage) not in self._solutions:
+            evict_if_full(self._solutions, SOLUTIONS_MAX)
+            self._solutions[layout, usage] = Search(self._match(layout), usage).run()
+        return self._solutions[layout, usage]
 
     def _match(self, layout: Layout) -> Match:
         if self.parsed is None:
@@ -76,6 +81,8 @@ class ClaimKind:
 
     def _score(self, layout: Layout, usage: Usage) -> int:
         try:
+            if self._match(layout).is_sure_to_fit(usage.allocated):
+                return 0
             chosen = self.search(layout, usage)
         except DeviceError:
             return FAILED
@@ -114,6 +121,7 @@ class DeviceInventory:
         self._holdings = Holdings(objects.all("resourceclaims"))
         self._layouts = Layouts()
         self._pools: dict[str, Pool] = {}  # by id
+        self._remote_pools: dict[str, None] | None = None  # the ids of those with a slice for ``ANY_NODE``
         self._classes: dict[str, str] | None = None
         self._are_counts_read = False  # from then on, the table must hear of each change, since scores are cached by row
         self._node_position = table.node_log.end  # how far the table's log of changed nodes has been applied
@@ -268,9 +276,11 @@ class DeviceInventory:
         self._state_N = self._state_V.take(self._view_N)
 
     def _view_at(self, row: int) -> int:
-        name, by_node = self._table.names[row] or "", self._objects.grouped("resourceslices", _node_of)
-        slices = [*by_node.get(name, {}).values(), *by_node.get(ANY_NODE, {}).values()] if self._table.nodes[row] is not None else []
-        pools = node_pools(map(self._pool, dict.fromkeys(map(pool_id_of, slices))), self._table.labels[row], name)
+        name = self._table.names[row] or ""
+        if self._remote_pools is None:
+            self._remote_pools = self._pool_ids_of(ANY_NODE)
+        pool_ids = self._pool_ids_of(name) | self._remote_pools if self._table.nodes[row] is not None else ()
+        pools = node_pools(map(self._pool, pool_ids), self._table.labels[row], name)
         view = self._view_numbers.setdefault(pools, len(self._views))
         if view == len(self._views):
             self._views.append((pools, self._layouts.of(pools)))
@@ -278,6 +288,9 @@ class DeviceInventory:
             for pool, _ in pools:
                 self._views_by_pool.setdefault(pool.id, []).append(view)
         return view
+
+    def _pool_ids_of(self, node_name: str) -> dict[str, None]:
+        return dict.fromkeys(map(pool_id_of, self._objects.grouped("resourceslices", _node_of).get(node_name, {}).values()))
 
     def _pool(self, pool_id: str) -> Pool:
         if pool_id not in self._pools:
@@ -302,6 +315,7 @@ class DeviceInventory:
 
     def _slice_changed(self, old: Object | None, new: Object | None) -> None:
         self.version += 1
+        self._remote_pools = None
         for each in filter(None, (old, new)):
             pool_id = pool_id_of(each)
             self._pools.pop(pool_id, None)

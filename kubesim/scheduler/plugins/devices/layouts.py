@@ -9,12 +9,15 @@ from functools import cached_property
 from typing import Any
 
 from kubesim.api import quantity
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.plugins.devices.capacity import is_shared
-from kubesim.scheduler.plugins.devices.selectors import ALL_ATTRIBUTES, as_key, attribute
-from kubesim.scheduler.plugins.devices.slices import NodePool, Pool, pool_conflict, positions_in, set_of
+from kubesim.scheduler.plugins.devices.selectors import ALL_ATTRIBUTES, as_key, matches_selectors
+from kubesim.scheduler.plugins.devices.slices import DeviceError, NodePool, Pool, is_tolerated, pool_conflict, positions_in, set_of
+from kubesim.types import ReadOnlyObject
 
 SEARCHED_FIELDS = ("capacity", "allowMultipleAllocations", "taints", "consumesCounters")  # of a device, beside its attributes
-NO_VALUE = as_key(None)
+NO_VALUE = repr(None)
+SELECTIONS_MAX = 64  # of one layout; shrinks to 1
 
 
 class Layout:
@@ -25,6 +28,7 @@ class Layout:
         usable: Those of them whose pool is complete and valid.
         shared: Those that several claims may share by capacity.
         partitions: Those that consume *counters* of their pool, such as the memory of a GPU.
+        tainted: Those that a request gets only with a toleration.
     """
 
     def __init__(self, pools: Sequence[NodePool]) -> None:
@@ -39,7 +43,23 @@ class Layout:
             start += len(pool.objs)
         self.shared = set_of(map(is_shared, self.devices))
         self.partitions = set_of(device.obj.get("consumesCounters") for device in self.devices)
+        self.tainted = set_of(not is_tolerated(device, ()) for device in self.devices)
         self._groups: dict[str, tuple[int, list[int]]] = {}
+        self._selections: dict[bytes, tuple[int, int]] = {}
+
+    def selected_by(self, selectors: Sequence[ReadOnlyObject]) -> tuple[int, int]:
+        """Return the set of the usable devices that match some selectors, and the set of those on which one fails."""
+        key = as_key(selectors)
+        if key not in self._selections:
+            matching = failing = 0
+            for position in positions_in(self.usable):
+                try:
+                    matching |= matches_selectors(self.devices[position], selectors, owner="") << position
+                except DeviceError:
+                    failing |= 1 << position
+            evict_if_full(self._selections, SELECTIONS_MAX)
+            self._selections[key] = matching, failing
+        return self._selections[key]
 
     def groups_by(self, name: str) -> tuple[int, list[int]]:
         """Return the set of the devices that have an attribute, and for each device the set of those with the same value of it."""
@@ -109,7 +129,7 @@ class Layouts:
     def clear(self) -> None:
         """Forget all layouts."""
         self._shapes: dict[bytes, bytes] = {}  # equal ones are kept once
-        self._described: dict[Pool, tuple[bytes, list[bytes]]] = {}
+        self._described: dict[Pool, tuple[bytes, list[str]]] = {}
         self._layouts: dict[Hashable, Layout] = {}
 
     def note_reads(self, selected: Iterable[str], constrained: Iterable[str]) -> bool:
@@ -128,7 +148,8 @@ class Layouts:
                 self._described[pool] = self._shape_of(pool), [value for name in self._constrained for value in _values_in(pool, name)]
             shape, values = self._described[pool]
             key += (shape, reached, *[numbers.setdefault(value, len(numbers)) for value in values])
-        return self._layouts.get(tuple(key)) or self._layouts.setdefault(tuple(key), Layout(pools))
+        whole_key = tuple(key)
+        return self._layouts.get(whole_key) or self._layouts.setdefault(whole_key, Layout(pools))
 
     def _shape_of(self, pool: Pool) -> bytes:
         """Return all that a search reads of a pool, except for the attributes of constraints."""
@@ -142,5 +163,8 @@ class Layouts:
         return self._shapes.setdefault(shape, shape)
 
 
-def _values_in(pool: Pool, name: str) -> list[bytes]:
-    return [as_key(attribute(obj, pool.driver, name)) for obj in pool.objs]
+def _values_in(pool: Pool, name: str) -> list[str]:
+    """Return each device's value of an attribute. One in the driver's domain may be published without the domain."""
+    short_name = name.removeprefix(f"{pool.driver}/")
+    attributes = [obj.get("attributes") or {} for obj in pool.objs]
+    return [repr(each.get(name) or each.get(short_name)) for each in attributes]

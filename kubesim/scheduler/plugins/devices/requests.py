@@ -56,11 +56,10 @@ class DeviceRequest:
         """Return an error that names the claim and the request."""
         return DeviceError(f"claim {self.claim_key}, request {self.name.rpartition('/')[2]}: {text}")
 
-    def selects(self, device: Device) -> bool:
-        """Whether a device matches the selectors of the class and of the request. Raises DeviceError."""
-        if not matches_selectors(device, self.class_spec.get("selectors") or (), owner=f"class {self.class_name}"):
-            return False
-        return matches_selectors(device, self.body.get("selectors") or (), owner=f"claim {self.claim_key}")
+    def raise_failure_on(self, device: Device) -> None:
+        """Raise the DeviceError of the selector of the class or of the request that fails on a device."""
+        matches_selectors(device, self.class_spec.get("selectors") or (), owner=f"class {self.class_name}")
+        matches_selectors(device, self.body.get("selectors") or (), owner=f"claim {self.claim_key}")
 
     def is_named_in(self, names: Sequence[str]) -> bool:
         """Whether the ``requests`` of a constraint or a configuration include this one. An empty list names all."""
@@ -125,15 +124,15 @@ class Option:
         self._shares: dict[int, Amounts | None] = {}
         of_claim = [(index, each) for index, each in enumerate(constraints) if each.claim_index == request.claim_index]
         self.constraints = [index for index, each in of_claim if request.is_named_in(each.requests)]
-        self.selected = self.suitable = self.failing = 0
-        for position in positions_in(layout.usable):
-            device = layout.devices[position]
-            try:
-                if request.selects(device) and (not request.body.get("capacity") or self.share_at(position) is not None):
-                    self.selected |= 1 << position
-                    self.suitable |= is_tolerated(device, request.body.get("tolerations") or ()) << position
-            except DeviceError:
-                self.failing |= 1 << position
+        of_class, class_failing = layout.selected_by(request.class_spec.get("selectors") or ())
+        matching, failing = layout.selected_by(request.body.get("selectors") or ())
+        self.failing = class_failing | (of_class & failing)
+        self.selected = of_class & matching
+        for position in positions_in(self.selected if request.body.get("capacity") else self.selected & layout.shared):
+            self.selected ^= (self.share_at(position) is None) << position
+        self.suitable = self.selected
+        for position in positions_in(self.selected & layout.tainted):
+            self.suitable ^= (not is_tolerated(layout.devices[position], request.body.get("tolerations") or ())) << position
 
     def share_at(self, position: int) -> Amounts | None:
         """Return what the request consumes of a device's capacities, or None if the device does not allow that."""
@@ -159,6 +158,13 @@ class Match:
         requests = [each.request for each in self._all_options]
         self.needs_sizes = any(each.takes_all for each in requests) or sum(each.count for each in requests) > DEVICES_MAX
         self._alike: dict[int, int] = {}
+        is_simple = len(requests) == 1 and not (self.needs_sizes or self.groups or requests[0].score or self._all_options[0].failing)
+        self._simple_option = self._all_options[0] if is_simple else None
+
+    def is_sure_to_fit(self, allocated: int) -> bool:
+        """Whether the claims have one plain request, for which enough whole devices are unused. Their score is then 0."""
+        option = self._simple_option
+        return option is not None and (option.suitable & ~(allocated | self.layout.partitions)).bit_count() >= option.request.count
 
     @cached_property
     def demands(self) -> list[tuple[int, int]]:

@@ -80,7 +80,7 @@ class Search:
                 problem = "invalid" if pool.is_complete else "being updated"
                 raise option.request.error(f"asks for all devices, but resource pool {pool.id} is currently {problem}")
         for position in positions_in(option.failing):
-            option.request.selects(self._layout.devices[position])  # raises
+            option.request.raise_failure_on(self._layout.devices[position])
         return option.selected & ~sum([1 << position for position in self._shares if not self._has_room(option, position)])
 
     def _count_of(self, option: Option) -> int:
@@ -115,7 +115,7 @@ class Search:
         while candidates:
             bit = candidates & -candidates
             if bit & option.failing:
-                request.selects(self._layout.devices[bit.bit_length() - 1])  # raises
+                request.raise_failure_on(self._layout.devices[bit.bit_length() - 1])
             if self._try(index, option, missing_count, bit):
                 return True
             candidates &= ~self._interchangeable_with(bit)

@@ -113,15 +113,6 @@ def _domain_of(node: Node) -> str:
     return ""
 
 
-def attribute(obj: ReadOnlyObject, driver: str, name: str) -> ReadOnlyObject | None:
-    """Return a device's attribute by its fully qualified name, or None. An attribute without a domain is in the driver's domain."""
-    attributes = obj.get("attributes") or {}
-    if name in attributes:
-        return attributes[name]
-    domain, _, short_name = name.partition("/")
-    return attributes.get(short_name) if short_name and domain == driver else None
-
-
 # ---- the variable ``device`` -----------------------------------------------------------------------------------------------------
 
 

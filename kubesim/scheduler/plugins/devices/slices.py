@@ -54,7 +54,8 @@ class Pool:
     """The newest generation of the ResourceSlices of one pool, in the order of their names. ``rules`` are the DeviceTaintRules."""
 
     def __init__(self, slices: Iterable[Object], rules: Sequence[Object]) -> None:
-        self.slices = current_slices([each["spec"] for each in sorted(slices, key=name_of)])
+        specs = [each["spec"] for each in sorted(slices, key=name_of)]
+        self.slices = current_slices(specs) if len(specs) > 1 else specs
         self.driver: str = self.slices[0]["driver"]
         self.name: str = self.slices[0]["pool"]["name"]
         self.id = f"{self.driver}/{self.name}"
@@ -62,31 +63,35 @@ class Pool:
         self.objs = [obj for spec in self.slices for obj in spec.get("devices") or ()]
         self.positions = {obj["name"]: position for position, obj in enumerate(self.objs)}
         self.rules = rules
+        self._is_everywhere = all(spec.get("allNodes") for spec in self.slices)
 
     def device_at(self, position: int) -> Device:
-        """Return one device."""
+        """Return one device without the taints of rules. This spares building all of them."""
         obj = self.objs[position]
         for spec in self.slices:
             position -= len(spec.get("devices") or ())
             if position < 0:
                 break
-        device = Device(self.driver, self.name, obj["name"], obj, spec)
-        return with_rule_taints(device, self.rules) if self.rules else device
+        return Device(self.driver, self.name, obj["name"], obj, spec)
 
     @cached_property
     def devices(self) -> list[Device]:
         """All devices, by position."""
-        return list(map(self.device_at, range(len(self.objs))))
+        devices = [Device(self.driver, self.name, obj["name"], obj, spec) for spec in self.slices for obj in spec.get("devices") or ()]
+        return [with_rule_taints(device, self.rules) for device in devices] if self.rules else devices
 
     @cached_property
     def with_binding_conditions(self) -> int:
         """The set of the devices in whose slice any device has binding conditions."""
+        if not any(obj.get("bindingConditions") for obj in self.objs):
+            return 0
         lists = [spec.get("devices") or () for spec in self.slices]
-        has_conditions = [any(obj.get("bindingConditions") for obj in objs) for objs in lists]
-        return set_of(flag for flag, objs in zip(has_conditions, lists) for _ in objs) if any(has_conditions) else 0
+        return set_of(flag for objs in lists for flag in [any(obj.get("bindingConditions") for obj in objs)] * len(objs))
 
     def reached_from(self, labels: Labels, node_name: str) -> int | None:
         """Return the set of the devices that a node can use, or None if no slice is meant for that node."""
+        if self._is_everywhere:
+            return (1 << len(self.objs)) - 1
         reached, start, is_meant = 0, 0, False
         for spec in self.slices:
             objs = spec.get("devices") or ()

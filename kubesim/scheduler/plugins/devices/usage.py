@@ -13,12 +13,8 @@ class Usage(NamedTuple):
     """The devices in use among those of a pool or a node. It is hashable, and equal for equal use, whatever the devices are called."""
 
     exclusive: int = 0  # the set of those that a claim has to itself
+    allocated: int = 0  # the set of those that any claim holds
     shares: tuple[tuple[int, tuple[tuple[str, int], ...]], ...] = ()  # the position of each shared one, and what its shares consume
-
-    @property
-    def allocated(self) -> int:
-        """The set of the devices that any claim holds."""
-        return self.exclusive | sum([1 << position for position, _ in self.shares])
 
 
 class PoolHoldings:
@@ -57,7 +53,8 @@ class PoolHoldings:
             positions = pool.positions
             exclusive = sum([1 << positions[name] for name in self._exclusive if name in positions])
             shares = [(positions[name], tuple(amounts.items())) for name, amounts in self._amounts.items() if name in positions]
-            self._pool, self._usage = pool, Usage(exclusive, tuple(sorted(shares)))
+            allocated = exclusive | sum([1 << position for position, _ in shares])
+            self._pool, self._usage = pool, Usage(exclusive, allocated, tuple(sorted(shares)))
         return self._usage
 
 
@@ -90,7 +87,9 @@ class Holdings:
                 usage = holdings.usage_in(pool)
                 if start:
                     shares = tuple([(start + position, amounts) for position, amounts in usage.shares])
-                    usage = Usage(total.exclusive | usage.exclusive << start, total.shares + shares)
+                    usage = Usage(
+                        total.exclusive | usage.exclusive << start, total.allocated | usage.allocated << start, total.shares + shares
+                    )
                 total = usage
             start += len(pool.objs)
         return total
