@@ -1,14 +1,18 @@
-"""A direct replay starts quickly, because it imports nothing of a cluster."""
+"""A new process starts quickly, because it imports only what its work needs."""
 
+import ast
+import re
 import subprocess
 import sys
 import typing
+from pathlib import Path
 
 import pytest
 
 import kubesim
 from kubesim.testing import explore
 
+FOR_ERRORS = {"traceback", "logging"}  # they import much, and a run without errors needs neither
 SCRIPT = """
 import sys, kubesim
 assert kubesim.replay([{"arrival": 0, "duration": 9, "cpu": 1}], nodes=2).mode == "direct"
@@ -22,20 +26,34 @@ def test_a_direct_replay_imports_no_cluster():
     unwanted = ("api.kinds", "apiserver.server", "cluster.cluster", "controllers", "etcd", "kubelet.kubelets", "snapshot")
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
 
+    of_other_replays = (
+        "_core.batch.dispatcher", "_core.replay.store", "kubelet.registration", "observe.summary", "scheduler.backlog",
+        "studies.replay.batch.assembly", "studies.replay.batch.nodes", "studies.replay.direct.scheduler", "studies.replay.stalled",
+    )  # fmt: skip
+    assert [name for name in of_other_replays if f"kubesim.{name}" in modules] == []
+    assert {*FOR_ERRORS, "shutil", "tempfile"}.isdisjoint(modules)
+
 
 @pytest.mark.slow
-def test_the_help_imports_no_component():
+def test_the_help_imports_no_command():
     script = "import sys; from kubesim.cli.main import main; main(['--help']); print(*sys.modules)"
-    modules = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
-    unwanted = ("api.kinds", "controllers", "etcd.members.member", "etcd.raft", "kubelet", "scheduler")
-    assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
+    output = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
+    modules = output.splitlines()[-1].split()
+    own = {name.removeprefix("kubesim.") for name in modules if name.startswith("kubesim.")}
+    assert own == {"_lazy", "cli", "cli.errors", "cli.main", "cli.reporting", "errors", "version"}
+    assert FOR_ERRORS.isdisjoint(modules)
 
 
 @pytest.mark.slow
-def test_a_plain_run_imports_no_tables():
-    script = "import sys; from kubesim.cli.main import main; assert main(['run', '--pods', '1']) == 0; print(*sys.modules)"
+@pytest.mark.parametrize("arguments", [["--flow"], ["--nodes", "1000", "--pods", "300"]])
+def test_a_plain_run_imports_no_tables_and_only_the_first_half_of_the_build(arguments):
+    script = f"import sys; from kubesim.cli.main import main; assert main(['run', *{arguments}]) == 0; print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
     assert [name for name in ("results", "workload.traces") if f"kubesim.{name}" in modules] == []
+    setup = Path(__file__).parents[2].joinpath("setup.py").read_text()
+    later_folders = ast.literal_eval(re.search(r"^LATER_FOLDERS = (\{.*?\})", setup, re.MULTILINE)[1])
+    assert [name for name in later_folders if f"kubesim._core.{name}" in modules] == []
+    assert FOR_ERRORS.isdisjoint(modules)
 
 
 def test_annotations_resolve_without_those_imports():
@@ -70,3 +88,4 @@ def test_a_cluster_imports_kinds_and_features_at_their_first_use():
         "etcd.members.replicated", "network.proxy", "report.charts", "report.document", "snapshot.read", "workload.traces.reading",
     )  # fmt: skip
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
+    assert FOR_ERRORS.isdisjoint(modules)
