@@ -55,6 +55,12 @@ def test_a_job_that_reserve_refuses_on_one_node_starts_on_another(queue, jobs):
         assert found == waits(jobs, RefusesFirstNode, seed, queue=queue, until="10h")
 
 
+@pytest.mark.parametrize("queue", ["kubernetes", "las"])
+def test_jobs_that_are_refused_on_the_only_free_node_wait_for_another(queue):
+    for seed in range(6):
+        assert None not in waits([JOB] * 10, RefusesFirstNode, seed, queue=queue)
+
+
 @pytest.mark.parametrize("mode", ["direct", "cluster"])
 @pytest.mark.parametrize("plugin", [permit(REFUSAL, 2), permit(Wait(10 * SECOND), 5)], ids=["rejects", "waits"])
 def test_a_time_limit_does_not_change_when_permit_lets_a_job_start(plugin, mode):

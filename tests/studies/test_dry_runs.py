@@ -6,7 +6,6 @@ from dataclasses import dataclass
 import pytest
 
 import kubesim
-from kubesim.errors import Standstill
 from kubesim.scheduler import UNSCHEDULABLE, Rejection, ScalarPlugin, Scope
 from kubesim.scheduler.framework.contract import PostFilterResult
 from tests.property.algorithms.case import CORES, by_job, draw_jobs, nodes
@@ -116,10 +115,10 @@ def test_a_job_waits_while_reserve_refuses_its_best_node():
     assert results.jobs["started"] == [0, 100, 200]
 
 
-def test_endless_refusals_end_a_replay_with_a_policy():
+def test_refused_pods_stop_waking_each_other_in_a_replay_with_a_policy():
     answers = iter([None] * 2000)
-    with pytest.raises(Standstill, match="requeued"):
-        kubesim.replay([JOB] * 3, nodes(1), scheduler_plugins=[RefusesSecondPod], policy=lambda decision: next(answers))
+    results = kubesim.replay([JOB] * 3, nodes(1), scheduler_plugins=[RefusesSecondPod], policy=lambda decision: next(answers))
+    assert sorted(results.jobs["started"]) == pytest.approx([0, 100, 200], abs=0.1)
 
 
 class TwoPods(ScalarPlugin):

@@ -27,13 +27,22 @@ class RequeueLimit:
         """Handle a change in the cluster."""
         self._count = 0
 
+    @property
+    def _limit(self) -> int:
+        return REQUEUES_MIN + REQUEUES_PER_POD * len(self._queue)
+
+    @property
+    def is_half_used(self) -> bool:
+        """Whether so many attempts were futile that refused Pods should stop waking each other, and wait for time to pass."""
+        return 2 * self._count > self._limit
+
     def count(self, cause: str) -> None:
         """Count one cause. At the limit, end the run with Standstill after this event, since raising here would lose a Pod."""
         progress = (self._kernel.now_ns, self._outcomes.scheduled_count)
         if progress != self._progress:
             self._progress, self._count = progress, 0
         self._count += 1
-        if self._count > REQUEUES_MIN + REQUEUES_PER_POD * len(self._queue) and not self._futile_work:
+        if self._count > self._limit and not self._futile_work:
             self._futile_work = f"has requeued its Pods {self._count:,} times and bound none ({cause})"
             self._kernel.after(0, self.raise_if_reached, priority=PRIORITY_EARLY)
 
