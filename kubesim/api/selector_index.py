@@ -1,8 +1,8 @@
 """An index that finds the selectors matching a set of labels without testing them all.
 
 Most selectors require exact label values. Each is indexed under its least used label pair and tested only against objects that have that
-pair; ``app in (a,b)`` counts as both of its pairs. An additional Service, PodDisruptionBudget or affinity term therefore costs unrelated
-Pods nothing.
+pair. ``app in (a,b)`` counts as both of its pairs, and a selector without any pair is indexed under a label that it requires to exist. An
+additional Service, PodDisruptionBudget or affinity term therefore costs unrelated Pods nothing.
 
 >>> from kubesim.api.selectors import parse
 >>> index = SelectorIndex()

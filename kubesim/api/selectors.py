@@ -44,20 +44,23 @@ class Selector:
 
     If ``requirements`` is None, the selector matches nothing. If it is empty, the selector matches everything. ``pairs`` lists the
     label pairs that every matching object must have. ``choices`` has a list of pairs for each ``in`` with several values, and a matching
-    object has one pair of each list.
+    object has one pair of each list. ``keys`` are the labels that must exist, with any value.
     """
 
-    __slots__ = ("choices", "matches", "pairs", "requirements")
+    __slots__ = ("choices", "keys", "matches", "pairs", "requirements")
 
     def __init__(self, requirements: tuple[Requirement, ...] | None) -> None:
         self.requirements = requirements
         self.pairs: list[tuple[str, str]] = []
         self.choices: list[list[tuple[str, str]]] = []
+        self.keys: list[str] = []
         for key, operator, values in requirements or ():
             if _is_exact(operator, values):
                 self.pairs.append((key, values[0]))
             elif operator == IN:
                 self.choices.append([(key, value) for value in dict.fromkeys(values)])
+            elif operator == EXISTS:
+                self.keys.append(key)
         self.matches: Matcher = _compile(requirements, self.pairs)
 
     @property

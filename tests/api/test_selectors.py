@@ -162,3 +162,11 @@ def test_an_index_files_in_with_several_values_under_each_of_them():
     labels = {"tier": "web", "app": "canary-7"}
     assert index.selecting("shop", labels) == (7,)
     assert len(index.candidates("shop", labels)) <= 2
+
+
+def test_an_index_files_a_selector_without_values_under_its_key():
+    index = SelectorIndex()
+    for number in range(50):
+        index.set(number, selectors.parse(f"app-{number},!spot"), None)
+    index.remove(8)
+    assert list(index.candidates("shop", {"app-7": "yes", "app-8": "yes"}).values()) == [7]

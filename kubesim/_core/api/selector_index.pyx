@@ -1,5 +1,7 @@
 """The compiled ``SelectorIndex``, which ``kubesim.api.selector_index`` describes. Its reference is in tests/property/controllers/test_selecting.py."""
 
+cdef object BY_KEY = object()  # the bucket that shows whether any selector is filed under a label's key alone
+
 
 cdef class SelectorIndex:
     """Selectors by key. Treat ``selectors`` as read-only."""
@@ -55,7 +57,7 @@ cdef class SelectorIndex:
 
 
 cdef list least_used(selector, dict buckets):
-    """Return pairs of which each matching object has one, and under which few selectors are filed. None stands for any labels."""
+    """Return pairs or a key of which each matching object has one, and under which few selectors are filed. None is any labels."""
     cdef list best = [None]
     cdef Py_ssize_t count, best_count = -1
     for pair in <list> selector.pairs:
@@ -67,6 +69,11 @@ cdef list least_used(selector, dict buckets):
         count = sum([len(buckets.get(pair, ())) for pair in pairs])
         if pairs and (best_count < 0 or count < best_count):
             best = pairs
+            best_count = count
+    for key in <list> selector.keys if best_count < 0 else ():
+        count = len(buckets.get(key, ()))
+        if best_count < 0 or count < best_count:
+            best = [key, BY_KEY]
             best_count = count
     return best
 
@@ -81,4 +88,7 @@ cdef int collect(dict buckets, labels, dict found) except -1:
         bucket = buckets.get(pair)
         if bucket is not None:
             found.update(bucket)
+    if BY_KEY in buckets:
+        for key in labels:
+            found.update(buckets.get(key, ()))
     return 0

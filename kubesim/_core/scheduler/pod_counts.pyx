@@ -10,6 +10,10 @@ from kubesim._core.scheduler.counts cimport Counts, LabelGroup
 
 from kubesim._core.scheduler.counts import Counter, TermCounts
 
+cdef enum:
+    # Indexing one more label visits all groups. So once queries have named this many, all labels are indexed.
+    NAMED_LABELS_MAX = 16  # shrinks to 2
+
 
 cdef class PodCounts:
     """All groups, counters and term counts of one node table.
@@ -83,6 +87,8 @@ cdef class PodCounts:
             by_value = [groups_with(self, label, value) for label, value in pairs]
             if sum(map(len, by_value)) < len(candidates):
                 candidates = {key: group for with_pair in by_value for key, group in with_pair.items()}
+        for label in selector.keys if candidates is self.groups else ():
+            candidates = {key: group for with_pair in groups_by_value(self, label).values() for key, group in with_pair.items()}
         for key, group in candidates.items():
             if matches(self, query, key):
                 group.counters += (counter,)
@@ -135,11 +141,20 @@ cdef LabelGroup new_group(PodCounts index, tuple key):
         query = counter.query
         if (len(query[0]) == 1 and not is_terminating) or matches(index, query, key):  # the index has matched the first selector
             group.counters += (counter,)
-    for label, value in pairs:
-        by_value = index.groups_by_label.get(label)
+    file_group(index, key, group, adds_labels=has_all_labels(index))
+    return group
+
+
+cdef inline bint has_all_labels(PodCounts index) except -1:
+    return len(index.groups_by_label) >= NAMED_LABELS_MAX
+
+
+cdef int file_group(PodCounts index, tuple key, LabelGroup group, bint adds_labels) except -1:
+    for label, value in key[1]:
+        by_value = index.groups_by_label.setdefault(label, {}) if adds_labels else index.groups_by_label.get(label)
         if by_value is not None:
             (<dict> by_value).setdefault(value, {})[key] = group
-    return group
+    return 0
 
 
 cdef int drop_group(PodCounts index, tuple key) except -1:
@@ -151,15 +166,23 @@ cdef int drop_group(PodCounts index, tuple key) except -1:
             del by_value[value][key]
             if not by_value[value]:
                 del by_value[value]
+            if not by_value and len(index.groups_by_label) > NAMED_LABELS_MAX:
+                del index.groups_by_label[label]
     return 0
 
 
 cdef dict groups_with(PodCounts index, label, value):
+    return groups_by_value(index, label).get(value) or {}
+
+
+cdef dict groups_by_value(PodCounts index, label):
+    """Return the groups that have a label, by its value and their key."""
     cdef dict by_value = index.groups_by_label.get(label)
     if by_value is None:
-        by_value = index.groups_by_label[label] = {}
-        for key, group in index.groups.items():
-            group_value = dict(key[1]).get(label)
-            if group_value is not None:
-                by_value.setdefault(group_value, {})[key] = group
-    return by_value.get(value) or {}
+        by_value = {}
+        if not has_all_labels(index):
+            index.groups_by_label[label] = by_value
+            adds_labels = has_all_labels(index)
+            for key, group in index.groups.items():
+                file_group(index, key, group, adds_labels)
+    return by_value

@@ -30,7 +30,8 @@ NAMESPACES, LABEL_KEYS, VALUES = st.sampled_from(("one", "two")), st.sampled_fro
 KEYS = st.sampled_from(("one/a", "one/b", "one/c", "two/a"))
 LABELS = st.dictionaries(LABEL_KEYS, VALUES)
 TERMS = st.fixed_dictionaries({"key": LABEL_KEYS, "operator": st.sampled_from(("In", "NotIn")), "values": st.lists(VALUES, min_size=1)})
-GIVEN_SELECTORS = st.fixed_dictionaries({"matchLabels": LABELS, "matchExpressions": st.lists(TERMS, max_size=1)})
+KEY_TERMS = st.fixed_dictionaries({"key": LABEL_KEYS, "operator": st.sampled_from(("Exists", "DoesNotExist"))})
+GIVEN_SELECTORS = st.fixed_dictionaries({"matchLabels": LABELS, "matchExpressions": st.lists(TERMS | KEY_TERMS, max_size=2)})
 SELECTORS = st.none() | GIVEN_SELECTORS
 
 

@@ -1,5 +1,6 @@
 """The incremental state is the state built from scratch, and no node is ever overcommitted, whatever happens in whatever order."""
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -9,6 +10,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler import SchedulingEngine
+from kubesim.testing import builders
+from tests.property.seeded import for_seeds
 from tests.scheduler.builders import node, pod
 from tests.scheduler.strategies import EXTRA, NAMES, clusters, nodes, pods, specs
 
@@ -162,3 +165,25 @@ def test_normalized_scores_follow_the_feasible_nodes(rooms: Any, zones: Any, tai
                 bound.append({"metadata": {"name": f"p{number}"}, "spec": {**spec, "nodeName": decision.node_name}})
                 engine.add_pod(bound[-1])
         engine.check()
+
+
+@for_seeds(3)
+def test_counts_stay_right_when_each_workload_has_its_own_label(seed):
+    """So many labels are named that the index of Pods goes over to filing them all."""
+    rng = Random(seed)
+    engine = SchedulingEngine()
+    for number in range(6):
+        engine.add_node(builders.node(f"n{number}", labels={"host": f"n{number}"}))
+    placed = []
+    for number in range(90):
+        own, other = (f"app-{rng.randrange(4 + number // 3)}" for _ in range(2))
+        expression = rng.choice([{"operator": "Exists"}, {"operator": "In", "values": ["a"]}, {"operator": "In", "values": ["a", "b"]}])
+        term = {"topologyKey": "host", "labelSelector": {"matchExpressions": [{"key": other, **expression}]}}
+        affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+        pod = builders.pod(f"p{number}", labels={own: rng.choice("abc")}, affinity=affinity)
+        if engine.schedule(pod).node_name:
+            placed.append(pod)
+        if placed and rng.random() < 0.4:
+            engine.remove_pod(placed.pop(rng.randrange(len(placed))))
+        if number % 15 == 14:
+            engine.check()
