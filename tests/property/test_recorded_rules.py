@@ -1,4 +1,4 @@
-"""No score or rank can tell whether it has a formula.
+"""No score, rank or ``ScalarPlugin`` can tell whether it has a formula.
 
 A drawn program has a pure or an impure rule, and changes what that reads, between runs and during them. The nodes, the starts, the errors,
 the output and the program's own state must be those of plain calls. A formula that its first plain call refutes is a fault too.
@@ -9,6 +9,8 @@ import random
 import warnings
 from collections import Counter
 from contextlib import nullcontext, redirect_stdout
+from dataclasses import replace
+from functools import partialmethod
 from itertools import count
 
 import numpy as np
@@ -17,11 +19,15 @@ import pytest
 import kubesim
 from kubesim._core.formula import premises
 from kubesim.errors import PluginError
-from kubesim.scheduler.framework import rules, score_function
-from kubesim.scheduler.framework.formulas import recorder, recording
+from kubesim.scheduler import ScalarPlugin
+from kubesim.scheduler.framework import node_rule, rules, scalar_plugin, score_function
+from kubesim.scheduler.framework.formulas import node_paths, recorder, recording
 from kubesim.testing import builders
+from tests.property.scores.plugins import PluginProgram
 from tests.property.scores.programs import Program, Unrecorded
 from tests.property.seeded import Counterexample, for_seeds
+from tests.scheduler.test_device_counts import device_class
+from tests.scheduler.test_dynamic_resources import A, B, slice_of
 from tests.studies.modes import general_loop
 
 JOB_COUNT = 40
@@ -111,6 +117,39 @@ def rank_with_submissions(rng, rank, tick):
     yield run.results().scheduler_routes
 
 
+def plugin_in_an_engine(rng, plugin, tick):
+    """The rows of removed nodes stay empty, one node's storage is too large for a float, and some nodes have devices as their GPUs."""
+    engine = kubesim.SchedulingEngine(scheduler_plugins=[plugin])
+    names = [f"n{number}" for number in range(rng.choice([5, 14, 14, 70]))]
+    for name in names:
+        amounts = {"nvidia.com/gpu": rng.choice("0028"), "ephemeral-storage": rng.choice(["0", "9Gi", "9Gi", str(2**53 + 1)])}
+        engine.add_node(builders.node(name, cpu=rng.choice(["4", "7", "14", "30100m"]), memory=f"{rng.randint(8, 64)}Gi", **amounts))
+    if rng.random() < 0.15:
+        engine.set_object("deviceclasses", device_class("gpu", extendedResourceName="nvidia.com/gpu"))
+        for name in names[::2]:
+            engine.set_object("resourceslices", slice_of(name, A, B))
+    for number in range(JOB_COUNT // 2):
+        pod = builders.pod(f"p{number}", cpu=f"{rng.randint(1, 40)}00m", memory=f"{rng.randint(1, 9)}Gi", priority=rng.choice([0, 0, 9]))
+        requests = pod["spec"]["containers"][0]["resources"]["requests"]
+        requests |= rng.choice([{}, {}, {}, {"nvidia.com/gpu": "1"}])
+        if rng.random() < 0.1:
+            del requests["memory"]
+        if rng.random() < 0.1 and len(names) > 3:
+            engine.remove_node(names.pop(rng.randrange(len(names))))
+        decision = engine.schedule(pod)
+        yield decision.node_name, decision.message
+        tick()
+    yield engine.routes()
+
+
+def plugin_in_a_replay(rng, plugin, tick):
+    nodes = rng.choice([NODES, FEW_NODES])
+    results = kubesim.replay(draw_jobs(rng, gap=2), nodes, scheduler_plugins=[plugin], queue=rng.choice(["kubernetes", "backfill"]))
+    yield results.pods["node"], results.pods["wait_reason"]
+    yield results.scheduler_routes
+
+
+PLUGIN_HOSTS = (plugin_in_an_engine, plugin_in_an_engine, plugin_in_an_engine, plugin_in_a_replay)
 SCORE_HOSTS = (score_in_replays, score_behind_a_queue, score_in_an_engine, score_in_steps)
 RANK_HOSTS = (rank_in_a_replay, rank_in_a_replay, rank_with_submissions)
 
@@ -134,7 +173,7 @@ def outcome_of(program, host, seed, wrap):
         try:
             for each in host(rng, wrap(scope["rule"]), tick):
                 seen.append(each)
-        except (ArithmeticError, TypeError, ValueError, RuntimeWarning, PluginError) as error:
+        except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError, RuntimeWarning, PluginError) as error:
             seen.append(f"{type(error).__name__}: {error}".replace("rank rule", "rank function"))
     routes = [each for each in seen if isinstance(each, kubesim.scheduler.Routes)]
     return [seen, scope["seen"](), output.getvalue()], routes
@@ -159,6 +198,47 @@ def check_rule(seed, is_rank):
         reached[host.__name__] += work.formula_choices > 0
 
 
+def plugin_outcome_of(program, host, seed, rows_min):
+    """Return what ``outcome_of`` does, with each array that the plugin gives to the scheduler, and its work apart from the formulas."""
+    arrays = []
+
+    def logged(plugin, method, state, rows):
+        results = method(plugin, state, rows)
+        arrays.append(repr((results.dtype, (results + 0).tolist())))  # the sign of a zero is no part of a score
+        return results
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(scalar_plugin, "ROWS_MIN", rows_min)
+        for name in ("filter", "score"):
+            patch.setattr(ScalarPlugin, name, partialmethod(logged, getattr(ScalarPlugin, name)))
+        (seen, *state), all_routes = outcome_of(program, host, seed, lambda rule: rule)
+    works = [routes.plugins["Drawn"] for routes in all_routes]
+    return [seen, *state, arrays, [replace(work, formula_choices=0, no_formula_reason="") for work in works]], works
+
+
+def check_plugin(seed):
+    rng = random.Random(seed)
+    program = PluginProgram(rng)
+    host = rng.choice(PLUGIN_HOSTS)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(node_rule, "RECORDING_COST", rng.choice([1, 1, 20]))
+        patch.setattr(node_rule, "PAUSE_FACTOR", 2)
+        expected, _ = plugin_outcome_of(program, host, seed, rows_min=2**62)
+        found, works = plugin_outcome_of(program, host, seed, rows_min=rng.choice([1, 4]))
+    if found != expected:
+        raise Counterexample("a formula has changed the outcome", source=program.source, host=host.__name__, found=found, expected=expected)
+    for work in works:
+        if "plain call" in work.no_formula_reason:
+            raise Counterexample(work.no_formula_reason, source=program.source, host=host.__name__)
+        reached[host.__name__] += work.formula_choices > 0
+
+
+@pytest.mark.sampled(0.2)
+@for_seeds(50)
+def test_a_plugin_acts_as_with_plain_calls(seed):
+    check_plugin(seed)
+
+
 @for_seeds(40)
 def test_a_score_acts_as_with_plain_calls(seed):
     check_rule(seed, is_rank=False)
@@ -174,7 +254,9 @@ def test_each_host_gets_formulas():
     reached.clear()
     for seed in range(80):
         check_rule(seed, is_rank=seed % 2)
-    assert min(reached[host.__name__] for host in (*SCORE_HOSTS, *RANK_HOSTS)) >= 2
+    for seed in range(40):
+        check_plugin(seed)
+    assert min(reached[host.__name__] for host in (*SCORE_HOSTS, *RANK_HOSTS, *PLUGIN_HOSTS)) >= 2
 
 
 # ---- planted bugs --------------------------------------------------------------------------------------------------------------------
@@ -199,3 +281,20 @@ def test_a_missing_kind_of_premise_is_noticed(name, monkeypatch):
     with pytest.raises(Counterexample, match="changed the outcome"):
         for seed in range(2000):
             check_rule(seed, is_rank=False)
+
+
+PLUGIN_BUGS = {
+    "integers count as exact": (recording.Recording, "doubt_unless_exact", lambda *_: None),
+    "errors of floats are lost": (recording.Recording, "require_finite", lambda *_: None),
+    "branches have no guard": (recording.Recording, "require", lambda *_: None),
+    "`is` is recorded": (node_paths, "_may_compare_integers_by_identity", lambda code: False),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PLUGIN_BUGS)
+def test_a_wrong_path_of_a_plugin_is_noticed(name, monkeypatch):
+    monkeypatch.setattr(*PLUGIN_BUGS[name])
+    with pytest.raises(Counterexample):
+        for seed in range(2000):
+            check_plugin(seed)

@@ -6,6 +6,7 @@ kubesim/scheduler/framework/formulas records it, and derives its *ceiling*: the 
 - premises.pyx checks that a formula still holds, and pacing.pyx says when to record again. ../batch/orders/ranking.pyx uses them for ranks.
 - programs.pyx assembles formulas into *programs*, and program_loops.h runs those on up to 64 nodes at a time.
 - node_formulas.pyx gives the programs the Pod and the nodes.
+- path_formulas.pyx does so for the methods of a ``ScalarPlugin``.
 - box_tree.pyx keeps the nodes of the array loop in *leaves* of similar ones, each with its box.
 - tree_search.pyx and search_loops.h score only the leaves whose ceiling reaches the best score.
 

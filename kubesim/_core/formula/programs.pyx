@@ -10,6 +10,7 @@ it, another counts the rows, and the *late scalars* divide the two.
 
 cimport cython
 from cpython.object cimport PyObject
+from libc.math cimport NAN
 from libc.stddef cimport ptrdiff_t
 from libc.string cimport memcpy
 
@@ -239,7 +240,12 @@ cdef class Assembler:
         instruction.out = register
         for number in range(3):
             instruction.operands[number] = self.operand_of(arguments[min(number, len(arguments) - 1)])
-        if instruction.code >= FLOOR_DIVIDE:
+        if term.name == "call":
+            function = term.detail
+            self.formulas.memory.append(function)
+            instruction.loop = call_unary if len(arguments) == 1 else call_binary
+            instruction.loop_data = <void *> function
+        elif instruction.code >= FLOOR_DIVIDE:
             use_numpy_loop(instruction, getattr(np, term.name))
 
     cdef double *request_items(self, request) except NULL:
@@ -256,6 +262,29 @@ cdef Py_ssize_t register_size(term) except -1:
     if not term.arguments and term.name != "constant":
         return 0
     return (<Py_ssize_t> STEP if term.is_scalar else <Py_ssize_t> SLOTS) + REGISTER_GAP
+
+
+cdef void call_unary(char **arrays, const ptrdiff_t *count, const ptrdiff_t *strides, void *function) noexcept nogil:
+    call_for_items(arrays, count[0], strides, function, 1)
+
+
+cdef void call_binary(char **arrays, const ptrdiff_t *count, const ptrdiff_t *strides, void *function) noexcept nogil:
+    call_for_items(arrays, count[0], strides, function, 2)
+
+
+cdef void call_for_items(char **arrays, ptrdiff_t count, const ptrdiff_t *strides, void *function, int operand_count) noexcept with gil:
+    """Act as the loop of a ufunc, for a built-in function of floats. An error, or a result that is no real number, gives NaN."""
+    cdef double *results = <double *> arrays[operand_count]
+    cdef ptrdiff_t item
+    for item in range(count):
+        first = (<double *> (arrays[0] + item * strides[0]))[0]
+        try:
+            if operand_count == 1:
+                results[item] = (<object> function)(first)
+            else:
+                results[item] = (<object> function)(first, (<double *> (arrays[1] + item * strides[1]))[0])
+        except (ArithmeticError, TypeError, ValueError):
+            results[item] = NAN
 
 
 cdef int use_numpy_loop(Instruction *instruction, ufunc) except -1:

@@ -97,7 +97,8 @@ cdef inline Py_ssize_t find_column(NodeReader node, resource) except -1:
 cdef class TypeChecked:
     """Wraps a plugin's method. A call raises ``make_error(result)`` if the result is "", or has none of the allowed ``types``."""
 
-    cdef object method, make_error
+    cdef readonly object method
+    cdef object make_error
     cdef tuple types
 
     def __cinit__(self, method, tuple types not None, make_error):

@@ -4,7 +4,8 @@ It adapts them to the vectorised ``Plugin`` interface. There, a node is a row, a
 Pod fits, and otherwise a number that stands for the reason.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
+from functools import partial
 from typing import Any, ClassVar
 
 import numpy as np
@@ -15,6 +16,7 @@ from kubesim._core.scheduler.row_results import int_array, score_array
 from kubesim.api.gpus import GPU
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import UNSCHEDULABLE, Handle, Normalization, Plugin, Prepared, Rejection, Scores, Skip
+from kubesim.scheduler.framework.node_rule import ROWS_MIN, NodeRule, Results
 from kubesim.scheduler.framework.pod_reads import Reads, View
 from kubesim.scheduler.framework.user_members import SCALAR_POINTS, has_own_method
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll, is_resource_name
@@ -59,6 +61,9 @@ class NodeView(NodeReader):
         return self._table.column(resource)
 
 
+AMOUNT_METHODS = {"allocatable": NodeView.allocatable, "free": NodeView.free}  # those that a formula can stand for
+
+
 class ScalarPlugin(Plugin):
     """Base class of a plugin in plain Python: set ``name``, and define ``filter_node``, ``score_node`` or other methods of ``Plugin``.
 
@@ -71,6 +76,8 @@ class ScalarPlugin(Plugin):
         super().__init__(arguments, handle)
         self.__reads = Reads()  # of Pods, by ``filter_node`` and ``score_node``
         self.__calls = NodeCalls(NodeView, self.__reads)
+        self.__filter_rule = NodeRule(NodeView)
+        self.__score_rule = NodeRule(NodeView)
         self.__last_view: tuple[Object | None, Object] = (None, {})  # a Pod, and the view of it
         if type(self).pre_filter is not ScalarPlugin.pre_filter or type(self).pre_score is not ScalarPlugin.pre_score:
             # These methods get the Pod itself, so what they read is unknown.
@@ -101,7 +108,18 @@ class ScalarPlugin(Plugin):
     def _kubesim_work(self) -> tuple[int, int, list[str]]:
         """Return the nodes that were filtered and scored so far, and the paths of what was read of Pods. "" is the whole Pod."""
         paths = self.__reads.paths() if self.__reads or self.__reads.is_whole else []
-        return self.__calls.filtered_count, self.__calls.scored_count, paths
+        filtered_count = self.__calls.filtered_count + self.__filter_rule.replaced_count
+        return filtered_count, self.__calls.scored_count + self.__score_rule.replaced_count, paths
+
+    def _kubesim_rules(self) -> tuple[NodeRule, NodeRule]:
+        return self.__filter_rule, self.__score_rule
+
+    def __by_formula(self, rule: NodeRule, loop: Callable[..., list[Any]], method: Any, state: Any, rows_K: Ints) -> Results | None:
+        """Return what a loop of plain calls would give, or None if there is no formula."""
+        pod, view = self.__last_view
+        if pod is None or state is not view:  # a subclass's ``pre_filter`` or ``pre_score`` has prepared something else
+            return None
+        return rule.results(method, partial(loop, self.table, method, state), pod, self.table, rows_K)
 
     def _kubesim_has_ignored_pods(self) -> bool:
         """Return whether all results of the filter so far have come from ``filter_node``, without a look at the Pods on a node."""
@@ -117,10 +135,14 @@ class ScalarPlugin(Plugin):
         return self.__with_read_tracking(pod) if isinstance(state, View) else state
 
     def filter(self, state: Object, rows: RowsOrAll) -> Ints:
-        all_rows = self.table.index(rows).tolist()
+        rows_K = self.table.index(rows)
         if getattr(self.filter_row, "__func__", None) is not ScalarPlugin.filter_row:  # a subclass has its own
-            return np.array([self.filter_row(state, row) for row in all_rows], np.int64)
-        return int_array(self.__calls.codes(self.table, self.filter_node, state, all_rows))
+            return np.array([self.filter_row(state, row) for row in rows_K.tolist()], np.int64)
+        if len(rows_K) >= ROWS_MIN and (
+            found := self.__by_formula(self.__filter_rule, self.__calls.codes, self.filter_node, state, rows_K)
+        ):
+            return found.all_K
+        return int_array(self.__calls.codes(self.table, self.filter_node, state, rows_K.tolist()))
 
     def filter_row(self, state: Object, row: int) -> int:
         return self.__calls.codes(self.table, self.filter_node, state, [row])[0]
@@ -133,10 +155,12 @@ class ScalarPlugin(Plugin):
         return self.__with_read_tracking(pod)
 
     def score(self, state: Object, rows: RowsOrAll) -> Scores:
-        scores = self.__calls.scores(self.table, self.score_node, state, self.table.index(rows).tolist())
+        rows_K = self.table.index(rows)
+        found = len(rows_K) >= ROWS_MIN and self.__by_formula(self.__score_rule, self.__calls.scores, self.score_node, state, rows_K)
+        scores = found.called if found else self.__calls.scores(self.table, self.score_node, state, rows_K.tolist())
         if self.normalization is not Normalization.NONE and self.checks is not None:
             self.checks.note_ints(scores)
-        return score_array(scores)
+        return found.all_K if found else score_array(scores)
 
     def score_row(self, state: Object, row: int) -> float:
         return self.__calls.scores(self.table, self.score_node, state, [row])[0]

@@ -29,8 +29,9 @@ class PluginWork:
             whole Pod. None if the plugin defines ``signature`` itself, or shares no results.
         shares_results: False if its results are never shared: it has ``pre_filter`` or ``pre_score`` but no ``signature``, or a check
             has found a cached result out of date.
-        formula_choices: For a ``score`` or a ``rank``, the number of calls that its recorded formula has replaced.
-        no_formula_reason: For those two, why some or all calls were not replaced, such as ``"float() at rules.py:12"``.
+        formula_choices: For a ``score`` or a ``rank``, the number of calls that its recorded formula has replaced. For a ``ScalarPlugin``,
+            how often a formula has filtered or scored many nodes at once.
+        no_formula_reason: For those three, why some or all calls were not replaced, such as ``"float() at rules.py:12"``.
     """
 
     filtered_nodes: float
@@ -42,7 +43,7 @@ class PluginWork:
 
     def __str__(self) -> str:
         parts = [f"filters {self.filtered_nodes:,.1f} and scores {self.scored_nodes:,.1f} nodes per attempt", self._signature_text()]
-        if (self.formula_choices or self.no_formula_reason) and not self.scored_nodes:  # a rank
+        if (self.formula_choices or self.no_formula_reason) and not (self.scored_nodes or self.filtered_nodes):  # a rank
             parts = []
         if self.formula_choices:
             parts.append(f"its formula made {self.formula_choices:,} choices")
@@ -98,11 +99,14 @@ def _work_of(instances: Sequence[Plugin], attempt_count: int) -> PluginWork:
     fields = tuple(sorted({path or WHOLE_POD for paths in paths_by_instance for path in paths}))
     shares_results = all(plugin.checks.audit.shares_results for plugin in instances)
     inherits_signature = type(instances[0]).signature in (Plugin.signature, ScalarPlugin.signature)
+    rules = [rule for plugin in instances if isinstance(plugin, ScalarPlugin) for rule in plugin._kubesim_rules()]
     return PluginWork(
         filtered_nodes=sum(filtered_counts) / attempt_count,
         scored_nodes=sum(scored_counts) / attempt_count,
         signature_fields=fields if shares_results and inherits_signature else None,
         shares_results=shares_results,
+        formula_choices=sum(rule.formula_count for rule in rules),
+        no_formula_reason=next((rule.no_formula_reason for rule in rules if rule.no_formula_reason), ""),
     )
 
 

@@ -48,10 +48,12 @@ EFFECTS = (
     "np.add(cells, 1, out=cells)", "cells[0] = AMOUNT", "answer = answer * next(turns)", "rng.random()", "print(AMOUNT)", "cached()",
     "answer = answer * (1 if type(AMOUNT) is float else -1)", "log.append(1); log.pop()", "last.setdefault('once', [])",
 )  # fmt: skip
-FRAME = """
-count, log, last, cells, state, is_on = 0, [], {{}}, np.zeros(2), types.SimpleNamespace(n=0), False
+STATE = """
+count, log, last, cells, state, is_on = 0, [], {}, np.zeros(2), types.SimpleNamespace(n=0), False
 turns, rng, cached = itertools.cycle((1, 1, -1)), random.Random(0), functools.cache(int)
 seen = lambda: repr((count, log, last, cells, state, next(turns), rng.random(), cached.cache_info()))
+"""
+FRAME = """
 {setups}
 {inner}
 def rule({parameters}):
@@ -76,7 +78,7 @@ class Program:
         condition = "False" if self.is_pure else rng.choice(["True", "BIG", "BIG", "is_on"])
         if condition == "is_on":
             self.changes.append("globals()['is_on'] = not is_on")
-        self.source = FRAME.format(
+        self.source = STATE + FRAME.format(
             setups="\n".join(setups),
             inner=draw_source(rng, may_compare=True, is_rank=is_rank),
             parameters="jobs, now" if is_rank else "pod, nodes",
@@ -88,8 +90,8 @@ class Program:
         amount, limit = ("now", 40) if is_rank else ("pod.request('cpu')", 3300)
         self.source = self.source.replace("BIG", f"(AMOUNT > {limit})").replace("AMOUNT", amount)
 
-    def run(self):
+    def run(self, names=()):
         """Return the program's globals in their first state."""
-        scope = MODULES | {"np": np, "namedtuple": namedtuple}
+        scope = MODULES | {"np": np, "namedtuple": namedtuple} | dict(names)
         exec(self.source, scope)
         return scope

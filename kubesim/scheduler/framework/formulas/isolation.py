@@ -58,26 +58,26 @@ class Proxy:
     __slots__ = ("parts",)
 
     def __getattribute__(self, name: str) -> Any:
-        isolation, value, label = _parts_of(self)
+        isolation, value, label = parts_of(self)
         return isolation.attribute(value, name, f"{label}.{name}")
 
     def __call__(self, /, *arguments: Any, **options: Any) -> Any:
-        isolation, value, label = _parts_of(self)
+        isolation, value, label = parts_of(self)
         return isolation.callable_of(value, label)(*arguments, **options)
 
     def __contains__(self, item: Any) -> bool:
-        isolation, value, label = _parts_of(self)
+        isolation, value, label = parts_of(self)
         return bool(isolation.contains(value, item, label))
 
     def _refuse(self, *_: Any) -> Any:
-        isolation, _, label = _parts_of(self)
+        isolation, _, label = parts_of(self)
         isolation.refuse(f"this use of {label}")
 
     # Any protocol that is missing here raises TypeError, which ends the call too.
     __setattr__ = __delattr__ = __bool__ = __eq__ = __hash__ = __repr__ = __len__ = __getitem__ = _refuse
 
 
-_parts_of = vars(Proxy)["parts"].__get__
+parts_of = vars(Proxy)["parts"].__get__
 _set_parts = vars(Proxy)["parts"].__set__
 Sequence.register(Proxy)  # so that ``match`` asks for its length
 
@@ -94,8 +94,9 @@ class Scope(dict[str, Any]):
     def __missing__(self, name: str) -> Any:
         for namespace in self._namespaces:
             value = self._isolation.assume(kinds.ITEM, namespace, name)
-            if value is float and _loads_for_call(sys._getframe(1)):  # ``isinstance`` and ``dtype=`` need the type itself
-                return as_float
+            conversion = self._isolation.conversions.get(id(value))
+            if conversion and _loads_for_call(sys._getframe(1)):  # ``isinstance`` and ``dtype=`` need the type itself
+                return conversion
             if value is not ABSENT:
                 return self._isolation.copy_of(value, name)
         raise NameError(name)
@@ -105,6 +106,8 @@ class Isolation:
     """One call of a copy. Its refusals and its premises go to a recording."""
 
     def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.conversions: dict[int, Callable[..., Any]] = {id(float): as_float}  # the stand-in for a call of each type
         self.refuse = recording.stop
         self.assume = recording.premises.assume
         self._copies: dict[int, tuple[Any, Any]] = {}  # the original and its copy, by the id of the original
@@ -150,7 +153,11 @@ class Isolation:
             return self._watched(kinds.CELL, value, CellType() if content is ABSENT else CellType(self.copy_of(content, label)))
         if issubclass(kind, Mapping):  # ``match`` would not ask its proxy
             self.refuse(f"{label}, a {kind.__name__}" if kind is not dict else f"{label}, a dict with many or unusual keys")
-        proxy = Proxy()
+        return self.new_proxy(value, label)
+
+    def new_proxy(self, value: Any, label: str, kind: type[Proxy] = Proxy) -> Proxy:
+        """Return a proxy that asks this isolation."""
+        proxy = kind()
         _set_parts(proxy, (self, value, label))
         return proxy
 

@@ -1,8 +1,8 @@
-"""Call a user's score or rank with symbols. Its errors and numpy's warnings are dropped, so a plain call must raise them."""
+"""Call a user's score, rank or plugin with symbols. Its errors and numpy's warnings are dropped, so a plain call must raise them."""
 
 import sys
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -34,7 +34,7 @@ def record_score(function: Callable[..., Any], pod: Any, nodes: Any, has_warned:
     """Record the copy of a score. Unless the function ``has_warned``, a Pod for which numpy may warn is left to it."""
     recording = Recording(len(nodes), is_isolated=True)
     arguments = (SymbolicPod(recording, pod), SymbolicNodes(recording, nodes))
-    _complete(recording, lambda: [_call_copy(recording, function, arguments, has_warned)])
+    _complete(recording, lambda: [_call_copy(Isolation(recording), function, arguments, has_warned)])
     return recording
 
 
@@ -46,16 +46,26 @@ def record_rank(
     arguments = (SymbolicJobs(recording, jobs, has_fixed_amounts), request_symbol(recording, None, now))
 
     def keys() -> Sequence[Any]:
-        answer = _call_copy(recording, function, arguments, has_warned)
+        answer = _call_copy(Isolation(recording), function, arguments, has_warned)
         return answer if type(answer) is tuple and len(answer) in (1, 2) else [answer]
 
     _complete(recording, keys)
     return recording
 
 
-def _complete(recording: Recording, call: Callable[[], Sequence[Any]]) -> None:
+def record_path(method: Callable[..., Any], requests: Mapping[str, int], node: Any) -> Recording:
+    """Record the copy of a plugin's ``filter_node`` or ``score_node``, for a Pod with these requests and one ``NodeView``."""
+    from kubesim.scheduler.framework.formulas.node_paths import NodeIsolation
+
+    recording = Recording(1, is_isolated=True)
+    isolation = NodeIsolation(recording, requests, node)
+    _complete(recording, lambda: [_call_copy(isolation, method, isolation.arguments, has_warned=False)], isolation.term_of)
+    return recording
+
+
+def _complete(recording: Recording, call: Callable[[], Sequence[Any]], term_of: Callable[[Any], Term] | None = None) -> None:
     try:
-        terms = [_term_of_answer(recording, answer) for answer in call()]
+        terms = list(map(term_of or partial(_term_of_answer, recording), call()))
         if not recording.refusal:
             recording.set_answer(terms)
     except Exception as error:
@@ -66,7 +76,8 @@ def _complete(recording: Recording, call: Callable[[], Sequence[Any]]) -> None:
         recording.is_over = True
 
 
-def _call_copy(recording: Recording, function: Callable[..., Any], arguments: Sequence[Any], has_warned: bool) -> Any:
+def _call_copy(isolation: Isolation, function: Callable[..., Any], arguments: Sequence[Any], has_warned: bool) -> Any:
+    recording = isolation.recording
     premises = recording.premises
     if any(premises.assume(RESULT, follower) is not None for follower in FOLLOWERS):
         recording.stop("a debugger or a coverage tool")
@@ -79,7 +90,7 @@ def _call_copy(recording: Recording, function: Callable[..., Any], arguments: Se
     # Unlike "ignore", this tells the operations that would warn from those under the function's own ``np.errstate``.
     replaced: dict[str, Any] = {kind: "call" for kind, action in actions.items() if action == "warn"}
     with np.errstate(call=recording.note_warning, **replaced):
-        return Isolation(recording).call(function, arguments)
+        return isolation.call(function, arguments)
 
 
 def _strictest_filter(premises: Premises) -> str:

@@ -57,6 +57,7 @@ class Recording:
         compares_nodes: Whether a refusal has shown that a node's score depends on other nodes, or on its position.
         watches_warnings: Whether a value for which numpy may warn is a doubt.
         has_branch: Whether Pods that fail the guard may run other code.
+        has_constant_answer: Whether a plugin's method has returned something that depends only on its path, such as a reason.
         has_leaked: Whether the function has got real values of the nodes, whose use cannot be followed.
         is_over: Whether the call has ended. A symbol that the function has kept then acts as its real value.
     """
@@ -75,6 +76,7 @@ class Recording:
         self.may_warn: set[Term] = set()  # numpy warns only if one of these is not finite
         self.compares_nodes = False
         self.has_branch = False
+        self.has_constant_answer = False
         self.has_leaked = False
         self.is_over = False
         self.plain_writes: list[PlainWrite] = []

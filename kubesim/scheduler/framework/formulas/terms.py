@@ -21,9 +21,10 @@ class Term:
     """An input, or an operation on other terms.
 
     Attributes:
-        name: For an input, "constant", "request" or one of ``NODE_INPUTS``. For an operation, the name of a ufunc, or one of three others:
-            "where"; "pow", which is Python's ``**`` on floats; and "spread", which repeats a scalar for each node. Or one of ``REDUCING``.
-        detail: An input's value, resource or ``Field``.
+        name: For an input, "constant", "request" or one of ``NODE_INPUTS``. For an operation, the name of a ufunc, or one of four others:
+            "where"; "pow", which is Python's ``**`` on floats; "call", of a built-in function; and "spread", which repeats a scalar for
+            each node. Or one of ``REDUCING``.
+        detail: An input's value, resource or ``Field``, or the function of a "call".
         is_scalar: Whether all nodes have the same value.
         compares: Whether it depends on other nodes, or on a node's position.
         magnitude_max: A bound of its absolute value that needs no knowledge of the inputs.

@@ -1,0 +1,144 @@
+"""``NodeRule``: decide when to record a ``ScalarPlugin``'s ``filter_node`` or ``score_node``, and use its formulas in place of calls.
+
+A path is recorded once the rows without a formula have cost as much as a recording does. Each recording that does not pay makes the next
+wait longer. So a method without a formula loses a few recordings in a whole run.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import numpy as np
+
+from kubesim._core.scheduler.node_calls import NodeReader, TypeChecked
+from kubesim._core.scheduler.row_results import score_array
+from kubesim.api.resources import pod_requests
+from kubesim.scheduler.framework.rules import FOR_EVER
+from kubesim.scheduler.state import Ints, NodeTable
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim._core.formula.path_formulas import PathFormulas
+
+ROWS_MIN = 24  # for fewer rows, plain calls are faster than a formula
+RECORDING_COST = 1024  # in plain calls
+PAUSE_FACTOR = 4
+KINDS_MAX = 32  # of Pods, by the names of their requests
+ROW_STRIDE = 7919  # a prime, so that each recording begins at another of the open rows
+
+
+class Results(NamedTuple):
+    """The result of each row, and those of the plain calls among them. These have all the types that plain calls alone would give."""
+
+    all_K: Any
+    called: list[Any]
+
+
+class NodeRule:
+    """One method of one plugin. _core/formula/path_formulas.pyx defines *paths* and *open* rows.
+
+    Attributes:
+        formula_count: The uses in which formulas have replaced calls.
+        replaced_count: The number of those calls.
+        no_formula_reason: Why the last recording that failed has given no formula, or "".
+    """
+
+    def __init__(self, view_class: Callable[[NodeTable, int], NodeReader]) -> None:
+        self._view_class = view_class
+        self._method: object = None
+        self._formulas_by_names: dict[tuple[str, ...], PathFormulas] = {}
+        self._open_count = 0  # the rows that were left open since the last recording
+        self._open_count_max = RECORDING_COST
+        self._recording_count = 0
+        self._paid_count = 0  # ``replaced_count`` will have paid for the present formulas at this number
+        self.formula_count = self.replaced_count = 0
+        self.no_formula_reason = ""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return NodeRule, (self._view_class,)  # the formulas hold only for the original of a plugin
+
+    def results(
+        self, method: object, call: Callable[[list[int]], list[Any]], pod: Object, table: NodeTable, rows_K: Ints
+    ) -> Results | None:
+        """Return what ``call``, the loop of plain calls of ``method``, would give for some rows. Return None if it is to get them all."""
+        if not self._formulas_by_names and self._open_count + len(rows_K) < self._open_count_max:
+            self._open_count += len(rows_K)
+            return None
+        requests = pod_requests(pod["spec"])
+        names = tuple(requests)
+        formulas = self._formulas_for(method, names)
+        if formulas is None:
+            return None
+        values_K, path_K, open_count = formulas.evaluate(table, requests, rows_K)
+        while open_count and self._open_count + open_count >= self._open_count_max:
+            open_rows = rows_K[(path_K < 0) & (table.alive_N[rows_K] != 0)]
+            if self._record(formulas, requests, table, open_rows):
+                values_K, path_K, open_count = formulas.evaluate(table, requests, rows_K)
+            elif not self._formulas_by_names:
+                return None
+        self._open_count += open_count
+        if formulas.is_empty:  # so that a method without any formula takes the first exit
+            del self._formulas_by_names[names]
+            return None
+        return self._completed(formulas, call, rows_K, values_K, path_K)
+
+    def _formulas_for(self, method: object, names: tuple[str, ...]) -> "PathFormulas | None":
+        formulas = self._formulas_by_names.get(names)
+        if method is not self._method or not (formulas is None or formulas.hold()):
+            if self._formulas_by_names:
+                self._drop("something that it reads has changed")
+            self._method = method
+            formulas = None
+        if formulas is None and len(self._formulas_by_names) < KINDS_MAX and type(method) is TypeChecked:
+            from kubesim._core.formula.path_formulas import PathFormulas
+
+            formulas = self._formulas_by_names[names] = PathFormulas()
+        return formulas
+
+    def _record(self, formulas: "PathFormulas", requests: Mapping[str, int], table: NodeTable, open_rows: Ints) -> bool:
+        """Record the path of one of some rows, and return whether it has got a formula."""
+        from kubesim.scheduler.framework.formulas.recorder import record_path
+
+        assert isinstance(self._method, TypeChecked)
+        if formulas.is_full:
+            return self._pause("too many ways through its branches")
+        row = open_rows[self._recording_count * ROW_STRIDE % len(open_rows)]
+        self._recording_count += 1
+        recording = record_path(self._method.method, requests, self._view_class(table, row))
+        if recording.score is None:
+            return self._pause(recording.refusal)
+        try:
+            formulas.add_path(recording)
+        except NotImplementedError as error:
+            self._drop(str(error), is_for_good=True)
+            return False
+        if formulas.evaluate(table, requests, open_rows)[2] == len(open_rows):
+            formulas.drop_last_path()
+            return self._pause("values that are not finite, or integers above 2**53")
+        self._open_count = 0
+        self._paid_count = max(self._paid_count, self.replaced_count) + PAUSE_FACTOR * RECORDING_COST
+        return True
+
+    def _completed(self, formulas: "PathFormulas", call: Callable[..., Any], rows_K: Ints, values_K: Any, path_K: Any) -> Results:
+        called = formulas.call_the_rest(call, rows_K, values_K, path_K)
+        if formulas.is_refuted:
+            self._drop("its formula gives other results than a plain call", is_for_good=True)
+        self.formula_count += len(called) < len(rows_K)
+        self.replaced_count += len(rows_K) - len(called)
+        called_K = score_array(called)
+        all_K = values_K.astype(np.float64 if called_K.dtype.kind == "u" else called_K.dtype)  # only integers from 2**63 are unsigned
+        all_K[path_K < 0] = called_K
+        return Results(all_K, called)
+
+    def _pause(self, reason: str) -> bool:
+        self.no_formula_reason = reason
+        self._open_count = 0
+        self._open_count_max *= PAUSE_FACTOR
+        return False
+
+    def _drop(self, reason: str, is_for_good: bool = False) -> None:
+        self._formulas_by_names.clear()
+        self._pause(reason)
+        if is_for_good:
+            self._open_count_max = FOR_EVER
+        elif self.replaced_count >= self._paid_count:
+            self._open_count_max = RECORDING_COST
