@@ -52,6 +52,8 @@ class NodeView(NodeReader):
         """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
         return free_amount(self, resource)
 
+    _AMOUNT_METHODS: ClassVar[Mapping[str, Any]] = {"allocatable": allocatable, "free": free}  # a formula stands for these, if unpatched
+
     def _column(self, resource: str) -> int:
         """Add a resource's column to the node table. Raise PluginError for an impossible name, which would otherwise read as 0."""
         if resource != "gpu" and not is_resource_name(resource):
@@ -59,9 +61,6 @@ class NodeView(NodeReader):
                 f"a plugin reads the resource {resource!r}; expected cpu, memory, gpu, pods, or a full name such as nvidia.com/gpu"
             )
         return self._table.column(resource)
-
-
-AMOUNT_METHODS = {"allocatable": NodeView.allocatable, "free": NodeView.free}  # those that a formula can stand for
 
 
 class ScalarPlugin(Plugin):

@@ -25,7 +25,6 @@ from kubesim.scheduler.framework.formulas.recording import Recording
 from kubesim.scheduler.framework.formulas.symbols import ARITHMETIC, COMPARING, Symbol
 from kubesim.scheduler.framework.formulas.terms import Term
 from kubesim.scheduler.framework.formulas.values import constant_of, real
-from kubesim.scheduler.framework.scalar_plugin import AMOUNT_METHODS
 
 NUMBERS = (int, float, bool, np.float64, np.int64, np.bool_)
 # numpy's other loops may round a single number otherwise than an array.
@@ -112,6 +111,7 @@ class NodeIsolation(Isolation):
         self.arguments = (self._pod, self.new_proxy(node, "node"))
 
     def call(self, function: Any, arguments: Sequence[Any]) -> Any:
+        """Return what the copy of a method returns. Raises NotRecorded, also for an error of the method."""
         try:
             return super().call(function, arguments)
         except Exception as error:
@@ -146,11 +146,12 @@ class NodeIsolation(Isolation):
         return self._spec
 
     def attribute(self, owner: Any, name: str, label: str) -> Any:
+        """Return the copy of an attribute. The node has only its two methods for amounts, and the Pod none."""
         if owner is None:
             self.refuse(f"this use of {label.rpartition('.')[0]}")
         if owner is not self._node:
             return super().attribute(owner, name, label)
-        if name not in AMOUNT_METHODS or self.assume(IN_TYPE, owner, name) is not AMOUNT_METHODS[name]:
+        if name not in owner._AMOUNT_METHODS or self.assume(IN_TYPE, owner, name) is not owner._AMOUNT_METHODS[name]:
             self.refuse(label)
         return partial(self._amount, name)
 
@@ -178,6 +179,7 @@ class NodeIsolation(Isolation):
         return self.new_proxy(Rejection(code, reasons), "a Rejection")
 
     def callable_of(self, value: Any, label: str) -> Callable[..., Any]:
+        """Return the copy of something that is called, or the stand-in for ``pod_requests`` or ``Rejection``."""
         if value is pod_requests:
             return self._pod_requests
         return self._rejection if value is Rejection else super().callable_of(value, label)
