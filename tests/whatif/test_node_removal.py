@@ -34,7 +34,7 @@ def test_a_removal_that_fails_in_the_simulation_keeps_the_node_to_blame():
     cluster.add_nodes([node(name, labels={"pool": "main"}) for name in "bc"])
     [name] = [each["metadata"]["name"] for each in cluster.run_until_converged().list("Pod")]
     failure = cluster.branch(lambda copy: removal_search(copy)._check.remove(["a", "b"]))
-    assert failure == ({"a": f"default/web refuses to evict default/{name}"}, False)
+    assert failure == ({"a": f"default/web refuses to evict default/{name}"}, False, False)
 
 
 @pytest.mark.slow
