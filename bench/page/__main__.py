@@ -121,7 +121,7 @@ def scheduling_rows(scale: float) -> Iterator[Row]:
     objects = owned_applications(round(500 * scale), Random(SEED))
     yield from beside_real_scheduler("The scheduler alone: one Pod on 5,000 nodes", nodes, objects, clocks)
     nodes = nodes[:500]
-    objects = device_claims.claiming_applications(nodes, round(60 * scale), Random(SEED))
+    objects = device_claims.claiming_applications(nodes, round(40 * scale), Random(SEED))
     yield from beside_real_scheduler("The scheduler alone: one Pod with a claim on 500 nodes", nodes, objects, {"cpu_seconds": "CPU time"})
 
     for workload, with_plugin, loop, in_loop in plugins.measure(SHORT_ROUNDS):

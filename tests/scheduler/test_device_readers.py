@@ -7,6 +7,7 @@ import pytest
 
 import kubesim
 from kubesim.scheduler import Plugin, ScalarPlugin, SchedulingEngine, Scope
+from kubesim.testing import builders
 from tests.scheduler.builders import node, pod
 from tests.scheduler.test_dynamic_resources import CLASS, claim, device, request, slice_of, user
 
@@ -139,3 +140,30 @@ def test_a_device_plugin_wins_and_a_failing_selector_counts_nothing():
     failing = [{"cel": {"expression": 'device.attributes["x.y"].missing'}}]
     engine.set_object("deviceclasses", {**SERVING, "spec": {**SERVING["spec"], "selectors": failing}})
     assert engine.table.amounts("gpu")[0].tolist() == [2, 0]
+
+
+class NeedsFreeGpus(ScalarPlugin):
+    name = "NeedsFreeGpus"
+
+    def filter_node(self, pod, node):
+        return "the GPUs are busy" if pod["metadata"]["name"] == "waiting" and node.free("gpu") < 2 else None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("relief", ["a Pod ends", "a slice grows"])
+def test_a_pod_that_a_plugin_refuses_for_lack_of_devices_starts_when_there_are_enough(relief):
+    def gpus(count):
+        devices = [device(f"d{each}") for each in range(count)]
+        return {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice"} | slice_of("n1", *devices)
+
+    cluster = kubesim.Cluster([builders.node("n1")], scheduler_plugins=[NeedsFreeGpus])
+    holder = builders.pod("holder")
+    holder["spec"]["containers"][0]["resources"]["limits"] = {GPU: "1"}
+    cluster.apply({"apiVersion": "resource.k8s.io/v1", "kind": "DeviceClass"} | SERVING, gpus(2), holder)
+    cluster.run_for("10s").apply(builders.pod("waiting"))
+    assert "nodeName" not in cluster.run_for("20s").get("Pod", "waiting")["spec"]
+    if relief == "a Pod ends":
+        cluster.delete("Pod", "holder")
+    else:
+        cluster.apply(gpus(3))
+    assert cluster.run_for("1m").get("Pod", "waiting")["spec"].get("nodeName") == "n1"

@@ -30,6 +30,7 @@ from kubesim.kernel.time import SECOND, format_time
 from kubesim.scheduler.framework import user_members
 from kubesim.scheduler.framework.clock import PluginClock
 from kubesim.scheduler.state import DomainCache, Gangs, Ints, NodeTable, Objects, PodInfo, RowsOrAll, WaitingPods
+from kubesim.scheduler.state.resource_claims import allocation_of
 
 Scores = NDArray[Any]  # int64, or float64 for a user's plugin that returns floats
 
@@ -187,6 +188,8 @@ POD_CLAIMS = ClusterEvent("Pod", "UpdatePodGeneratedResourceClaim")
 DEFAULT_EVENTS = (NODE_ADD, NODE_ALLOCATABLE, NODE_LABEL, NODE_TAINT, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
 
 # Events of objects other than nodes and Pods use the plural resource name, as ``Objects`` does.
+DEVICE_EVENTS = tuple(ClusterEvent(resource, action) for resource in ("deviceclasses", "resourceslices") for action in ("Add", "Update"))
+RELEASE_EVENTS = (ClusterEvent("resourceclaims", "Update"), ClusterEvent("resourceclaims", "Delete"))  # a claim outlasts its Pod
 CLAIM_ADD, CLAIM_UPDATE = ClusterEvent("persistentvolumeclaims", "Add"), ClusterEvent("persistentvolumeclaims", "Update")
 VOLUME_ADD, VOLUME_UPDATE = ClusterEvent("persistentvolumes", "Add"), ClusterEvent("persistentvolumes", "Update")
 CLASS_ADD, CLASS_UPDATE = ClusterEvent("storageclasses", "Add"), ClusterEvent("storageclasses", "Update")
@@ -417,8 +420,15 @@ class Plugin:
         """Return the events that may make a Pod rejected by this plugin schedulable, each with its queueing hint.
 
         By default, a user's plugin has the Pod retried when a node is added or changed, and when a Pod comes to a node or leaves it.
+        A node's devices count as a part of it.
         """
-        return {} if self.checks is None else dict.fromkeys(DEFAULT_EVENTS, always)
+        if self.checks is None:
+            return {}
+        return dict.fromkeys(DEFAULT_EVENTS + DEVICE_EVENTS, always) | dict.fromkeys(RELEASE_EVENTS, _has_released_devices)
+
+
+def _has_released_devices(pod: PodInfo, old: Any, new: Any) -> bool:
+    return bool(allocation_of(old or {})) and not allocation_of(new or {})
 
 
 class PostFilterResult(NamedTuple):

@@ -27,6 +27,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.meta import is_terminating, owner_references_of, with_metadata, without_field
 from kubesim.apiserver.requests import create, patch, update_status
 from kubesim.scheduler.framework.contract import (
+    DEVICE_EVENTS,
     ERROR,
     NODE_ADD,
     NODE_ALLOCATABLE,
@@ -79,7 +80,6 @@ NO_SOLUTION, FAILED = -1, -2  # in place of the inventory's score: the claims do
 ALLOCATED_ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3  # reason codes; FIRST_ERROR + i stands for ``ClaimState.errors[i]``
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
 SLICE_DELETE = ClusterEvent("resourceslices", "Delete")
-DEVICE_EVENTS = tuple(ClusterEvent(resource, action) for resource in ("deviceclasses", "resourceslices") for action in ("Add", "Update"))
 RULE_EVENTS = (ClusterEvent("devicetaintrules", "Update"), ClusterEvent("devicetaintrules", "Delete"))
 NOTHING_TO_DEALLOCATE = "no new claims to deallocate"
 

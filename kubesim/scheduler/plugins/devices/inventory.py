@@ -31,7 +31,7 @@ from kubesim.types import Object
 UNKNOWN = -3  # in place of any result, and lower than all
 ANY_NODE = ""  # the node name under which slices without ``spec.nodeName`` are indexed
 KINDS_MAX = 256  # shrinks to 1
-SOLUTIONS_MAX = 128  # of one kind; shrinks to 1
+KEPT_MAX = 128  # the matches and the solutions of one kind; shrinks to 1
 SPARE_STATES = 4096  # the states and views that are kept beyond two for each row; shrinks to 0
 
 State = tuple[Layout, Usage]
@@ -70,14 +70,17 @@ class ClaimKind:
     def search(self, layout: Layout, usage: Usage) -> list[Assignment] | None:
         """Return the devices for the claims in a state. Raises DeviceError, whose message names other claims and devices."""
         if (layout, usage) not in self._solutions:
-            evict_if_full(self._solutions, SOLUTIONS_MAX)
+            evict_if_full(self._solutions, KEPT_MAX)
             self._solutions[layout, usage] = Search(self._match(layout), usage).run()
         return self._solutions[layout, usage]
 
     def _match(self, layout: Layout) -> Match:
         if self.parsed is None:
             raise DeviceError
-        return self._matches.get(layout) or self._matches.setdefault(layout, Match(self.parsed, layout))
+        if layout not in self._matches:
+            evict_if_full(self._matches, KEPT_MAX)
+            self._matches[layout] = Match(self.parsed, layout)
+        return self._matches[layout]
 
     def _score(self, layout: Layout, usage: Usage) -> int:
         try:

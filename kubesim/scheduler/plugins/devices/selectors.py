@@ -19,7 +19,7 @@ from kubesim.scheduler.plugins.devices.slices import Device, DeviceError
 from kubesim.types import ReadOnlyObject
 
 ALL_ATTRIBUTES = "*"  # among the keys that are read
-RESULTS_MAX = 1024  # of one expression; shrinks to 1
+RESULTS_MAX = 128  # of one expression; shrinks to 1
 
 
 class Selector:
