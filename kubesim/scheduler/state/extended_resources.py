@@ -43,7 +43,7 @@ def requests_and_mappings(spec: Object, classes: Mapping[str, str]) -> tuple[lis
             wanted = quantity.value(quantities_of(container, "requests").get(resource, "0"))
             if index >= len(init_containers) or is_sidecar(container):
                 counts[index] = wanted
-            elif wanted - sum(counts.values()) > lacking:
+            elif wanted - sum(counts.values()) >= lacking:  # of equally needy ones, the first has the request
                 lacking, lacking_index = wanted - sum(counts.values()), index
         if lacking:
             counts[lacking_index] = lacking
