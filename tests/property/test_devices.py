@@ -12,8 +12,10 @@ import pytest
 from tests.property.scheduler.device_scenes import THEMES, DeviceScene
 from tests.property.seeded import for_seeds
 
+SEED_COUNT = 6  # of each theme
+
 
 @pytest.mark.parametrize("theme", THEMES)
-@for_seeds(6)
+@for_seeds(SEED_COUNT)
 def test_each_decision_is_that_of_the_plain_allocator(theme, seed):
     DeviceScene(seed, theme).run()

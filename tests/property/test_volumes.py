@@ -11,8 +11,10 @@ import pytest
 from tests.property.scheduler.volume_scenes import THEMES, VolumeScene
 from tests.property.seeded import for_seeds
 
+SEED_COUNT = 7  # of each theme
+
 
 @pytest.mark.parametrize("theme", THEMES)
-@for_seeds(7)
+@for_seeds(SEED_COUNT)
 def test_each_decision_is_that_of_the_plain_filters(theme, seed):
     VolumeScene(seed, theme).run()

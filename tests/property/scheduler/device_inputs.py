@@ -70,7 +70,7 @@ class DeviceInputs(FieldDraws):
             "consumesCounters": self.has("counters") and consumption,
             "taints": self.has("taints", 2) and [self.taint(key) for key in rng.sample(["worn", "hot"], rng.choice([1, 1, 2]))],
             "bindsToNode": self.has("bindsToNode", 2),
-            "bindingConditions": self.has("bindingConditions", 4) and ["Attached"],
+            "bindingConditions": self.has("bindingConditions", 2) and ["Attached"],
         })  # fmt: skip
 
     def taint(self, key="worn"):

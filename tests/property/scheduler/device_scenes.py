@@ -7,7 +7,15 @@ from tests.property.scheduler.engine_scenes import EngineScene
 from tests.property.scheduler.plain_verdicts import PlainCluster, name_of
 from tests.scheduler.builders import node
 
-CHANGES = {"change_pool": 4, "undo_change": 2, "lose_slice": 0.5, "change_class": 1, "change_rule": 1, "replace_claim": 1}
+CHANGES = {
+    "change_pool": 4,
+    "undo_change": 2,
+    "lose_slice": 0.5,
+    "change_class": 1,
+    "change_rule": 1,
+    "replace_claim": 1,
+    "reserve_claim": 1,
+}
 # The fields that are common in each theme. Any other field may join them.
 THEMES = {
     "selectors": ["selectors", "class selectors", "other class", "no attribute", "other driver", "qualified name"],
@@ -17,7 +25,7 @@ THEMES = {
     "counters": ["counters", "other totals", "count", "split"],
     "shares": ["shared", "requestPolicy", "lanes", "requests"],
     "shared partitions": ["shared", "counters", "adminAccess", "two claims"],
-    "taints": ["taints", "tolerations", "count"],
+    "taints": ["taints", "tolerations", "count", "bindsToNode", "bindingConditions"],
     "remote": ["remote pool", "bindsToNode", "bindingConditions", "shared claim", "counters"],
     "extended": ["extended", "device plugin", "initContainers", "containers", "class selectors"],
 }
@@ -103,7 +111,16 @@ class DeviceScene(EngineScene):
             self.set("devicetaintrules", self.inputs.rule(name, self.rng.choice(list(self.pools.values()))))
 
     def add_claim(self, name, spec):
-        self.set("resourceclaims", named("ResourceClaim", name, spec, namespace="default", uid=self.new_name("uid")))
+        metadata = {"deletionTimestamp": "2026-01-01T00:00:00Z"} if self.inputs.has("terminating claim", 20) else {}
+        self.set("resourceclaims", named("ResourceClaim", name, spec, namespace="default", uid=self.new_name("uid"), **metadata))
+
+    def reserve_claim(self):
+        """Give a shared claim as many consumers as it may have, or one less."""
+        claim = self.stored["resourceclaims"].get(self.rng.choice(SHARED_CLAIMS))
+        if claim and plain.allocation_of(claim):
+            count = plain.RESERVATIONS_MAX - self.rng.randrange(2)
+            consumers = [{"resource": "pods", "name": f"other-{number}", "uid": str(number)} for number in range(count)]
+            self.set("resourceclaims", claim | {"status": claim["status"] | {"reservedFor": consumers}})
 
     def claims_in_use(self):
         return {name for pod in self.stored["pods"].values() for name in (*claim_names_of(pod), extended_claim_name(pod))}

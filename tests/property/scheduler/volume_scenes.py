@@ -14,7 +14,7 @@ CHANGES = {
 # The fields that are common in each theme, and the changes that are.
 THEMES = {
     "matching": (["static", "nodeAffinity", "selector", "ReadWriteMany", "two claims"], ["change_volume"]),
-    "reserved": (["static", "named claim", "claimRef", "volumeMode", "attributes class"], ["change_volume", "change_claim"]),
+    "reserved": (["static", "named claim", "claimRef", "volumeMode", "attributes class", "beta class"], ["change_volume", "change_claim"]),
     "provisioning": (["capacity", "maximumVolumeSize", "allowedTopologies", "few volumes"], ["change_capacity", "change_class"]),
     "limits": (["limits", "named claim", "bound claim"], ["change_limits", "end_pod"]),
     "zones": (["named claim", "bound claim", "zone label", "beta labels", "no zone", "nodeAffinity"], ["change_node", "change_claim"]),
