@@ -16,6 +16,7 @@ SMALLER = {
     "availability.py": {"seeds": 20},
     "checkpoints.py": {"work": 200 * 3600},
     "segments.py": {"job_count": 40},
+    "devices.py": {"job_count": 60, "node_count": 3},
     "router.py": {"jobs": 200},
 }  # make soak and the test below run them in full
 EXAMPLES = sorted((Path(__file__).parents[2] / "examples").glob("*.py"))
