@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 
+from kubesim.api.device_claims import CLASS_RESOURCE_PREFIX
 from kubesim.api.meta import name_of
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.api.reading.documents import value_at
@@ -35,7 +36,7 @@ from kubesim.autoscaler.records import DELETING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import MINUTE, SECOND, format_duration
-from kubesim.scheduler.state import CLASS_RESOURCE_PREFIX, DEVICES, pod_uid_of
+from kubesim.scheduler.state import DEVICES, pod_uid_of
 from kubesim.types import Object
 
 RETRY_NS = 10 * SECOND

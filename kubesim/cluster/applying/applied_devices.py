@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from kubesim.api.device_limits import SLICES, unsimulated_feature_warnings, unsimulated_pod_warnings
+from kubesim.api.device_claims import SLICES
+from kubesim.api.device_limits import unsimulated_feature_warnings, unsimulated_pod_warnings
 from kubesim.api.problems import Problem
 from kubesim.api.reading.documents import value_at
 from kubesim.cluster.applying.decode import Decoded

@@ -7,6 +7,7 @@ leaves too few devices. A request's ``body`` is its ``exactly`` field, or one en
 from collections.abc import Callable, Iterator
 from functools import cached_property
 
+from kubesim.api.device_claims import claim_names, current_slices
 from kubesim.api.meta import key_of
 from kubesim.api.resources import pod_requests
 from kubesim.observe.waits.wait import Lister
@@ -15,7 +16,6 @@ from kubesim.scheduler.plugins.devices import (
     DeviceError,
     DevicesInUse,
     consumed,
-    current_slices,
     devices_in_use,
     fits,
     is_shared,
@@ -45,8 +45,7 @@ class DeviceCauses:
 
     def of(self, pod: Object) -> str:
         """Return the cause. It names no Pod or claim, so that the Pods of one template get the same text and can be grouped."""
-        entries = (*pod["spec"].get("resourceClaims", ()), *pod["status"].get("resourceClaimStatuses", ()))
-        claims = (self._claims.get(f"{pod['metadata']['namespace']}/{each.get('resourceClaimName')}") for each in entries)
+        claims = (self._claims.get(f"{pod['metadata']['namespace']}/{name}") for name in claim_names(pod))
         specs = [claim["spec"].get("devices", {}) for claim in claims if claim and not claim.get("status", {}).get("allocation")]
         specs.append({"requests": self._extended_requests(pod)})
         key = repr(specs)

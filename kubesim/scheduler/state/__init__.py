@@ -11,7 +11,7 @@ from kubesim.scheduler.state.affinity_terms import (
 )
 from kubesim.scheduler.state.arrays import Bools, Floats, Ids, Ints, RowsOrAll, grown
 from kubesim.scheduler.state.domains import DomainCache, eligible_N, with_keys_N
-from kubesim.scheduler.state.extended_resources import CLASS_RESOURCE_PREFIX, new_claim, pod_uid_of, requests_and_mappings
+from kubesim.scheduler.state.extended_resources import new_claim, pod_uid_of, requests_and_mappings
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.ignored_fields import IgnoredFields
 from kubesim.scheduler.state.node_columns import LabelColumn, addresses_overlap
@@ -87,7 +87,6 @@ from kubesim.scheduler.state.toleration import (
 from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
 
 __all__ = [
-    "CLASS_RESOURCE_PREFIX",
     "DEFAULT_SCHEDULER_NAME",
     "DEVICES",
     "DEVICE_RESOURCES",

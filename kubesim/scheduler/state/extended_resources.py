@@ -8,13 +8,11 @@ Upstream: plugins/dynamicresources/extendeddynamicresources.go, k8s.io/dynamic-r
 from collections.abc import Iterable, Mapping
 
 from kubesim.api import quantity
+from kubesim.api.device_claims import CLAIM_ANNOTATION, CLASS_RESOURCE_PREFIX
 from kubesim.api.meta import annotations_of, name_of
 from kubesim.api.resources import quantities_of
 from kubesim.scheduler.state.requests import is_sidecar
 from kubesim.types import Object
-
-CLASS_RESOURCE_PREFIX = "deviceclass.resource.kubernetes.io/"  # with a class's name, it is a resource that every class serves
-CLAIM_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
 
 
 def classes_by_resource(classes: Iterable[Object]) -> dict[str, str]:

@@ -6,7 +6,6 @@ from kubesim.scheduler.plugins.devices.selectors import matches_selectors
 from kubesim.scheduler.plugins.devices.slices import (
     Device,
     DeviceError,
-    current_slices,
     is_tolerated,
     pool_conflict,
     with_rule_taints,
@@ -19,7 +18,6 @@ __all__ = [
     "DevicesInUse",
     "class_resources",
     "consumed",
-    "current_slices",
     "devices_in_use",
     "fits",
     "held_devices",

@@ -8,10 +8,11 @@ Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allo
 from collections.abc import Sequence
 from typing import Any
 
+from kubesim.api.device_claims import allocation_results
 from kubesim.scheduler.plugins.devices.capacity import as_quantities, share_id
 from kubesim.scheduler.plugins.devices.requests import DeviceRequest, alternatives_of, device_spec
 from kubesim.scheduler.plugins.devices.search import Assignment
-from kubesim.scheduler.plugins.devices.slices import Device, NodePool, allocation_results
+from kubesim.scheduler.plugins.devices.slices import Device, NodePool
 from kubesim.types import Object
 
 COPIED_FIELDS = ("bindingConditions", "bindingFailureConditions")  # from a device to its result

@@ -9,11 +9,12 @@ Upstream: plugins/noderesources/resource_allocation.go (calculateDRAResourceTota
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from kubesim.api.device_claims import CLASS_RESOURCE_PREFIX, allocation_results, current_slices
 from kubesim.api.meta import name_of
 from kubesim.scheduler.plugins.devices.capacity import is_shared
 from kubesim.scheduler.plugins.devices.selectors import matches_selectors
-from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, allocation_results, current_slices
-from kubesim.scheduler.state.extended_resources import CLASS_RESOURCE_PREFIX, classes_by_resource
+from kubesim.scheduler.plugins.devices.slices import Device, DeviceError
+from kubesim.scheduler.state.extended_resources import classes_by_resource
 from kubesim.types import Object, ReadOnlyObject
 
 

@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.scheduler.gang_room import UNLIMITED
+from kubesim.api.device_claims import allocation_results
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.plugins.devices.allocation import allocations_of
 from kubesim.scheduler.plugins.devices.counts import is_of_class
@@ -20,7 +21,7 @@ from kubesim.scheduler.plugins.devices.layouts import Layout, Layouts
 from kubesim.scheduler.plugins.devices.requests import Match, ParsedClaims, device_spec
 from kubesim.scheduler.plugins.devices.search import Assignment, Search, copies_max, score_of
 from kubesim.scheduler.plugins.devices.selectors import keys_read_by
-from kubesim.scheduler.plugins.devices.slices import DeviceError, NodePool, Pool, allocation_results, node_pools, pool_id_of, set_of
+from kubesim.scheduler.plugins.devices.slices import DeviceError, NodePool, Pool, node_pools, pool_id_of, set_of
 from kubesim.scheduler.plugins.devices.usage import Holdings, Usage
 from kubesim.scheduler.plugins.dynamic_resources import FAILED, NO_SOLUTION, claims_of
 from kubesim.scheduler.state import DEVICE_RESOURCES, Ints, NodeTable, Objects, PodInfo, claims_key, grown

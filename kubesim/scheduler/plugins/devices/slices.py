@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+from kubesim.api.device_claims import current_slices, rule_selects
 from kubesim.api.meta import name_of
 from kubesim.api.tolerations import tolerates
 from kubesim.scheduler.state import compile_terms, term_matches
@@ -147,12 +148,6 @@ def pool_id_of(resource_slice: ReadOnlyObject) -> str:
     return f"{resource_slice['spec']['driver']}/{resource_slice['spec']['pool']['name']}"
 
 
-def current_slices(specs: Sequence[ReadOnlyObject]) -> list[ReadOnlyObject]:
-    """The slices of a pool's newest generation."""
-    generation = max(spec["pool"].get("generation") or 0 for spec in specs)
-    return [spec for spec in specs if (spec["pool"].get("generation") or 0) == generation]
-
-
 def pool_conflict(specs: Sequence[ReadOnlyObject]) -> str:
     """Return why the slices of a pool conflict, or ""."""
     sets = [each for spec in specs for each in spec.get("sharedCounters") or ()]
@@ -174,13 +169,9 @@ def pool_conflict(specs: Sequence[ReadOnlyObject]) -> str:
 
 
 def with_rule_taints(device: Device, rules: Sequence[Object]) -> Device:
-    """Return a device with the taints of the DeviceTaintRules that select it. A rule without a selector selects none."""
+    """Return a device with the taints of the DeviceTaintRules that select it."""
     names = {"driver": device.driver, "pool": device.pool, "device": device.name}
-    taints = []
-    for rule in rules:
-        selector = rule["spec"].get("deviceSelector")
-        if selector is not None and all(selector.get(field, name) == name for field, name in names.items()):
-            taints.append(rule["spec"]["taint"])
+    taints = [rule["spec"]["taint"] for rule in rules if rule_selects(rule, names)]
     return device._replace(rule_taints=tuple(taints)) if taints else device
 
 
@@ -191,9 +182,3 @@ def is_tolerated(device: Device, tolerations: Iterable[ReadOnlyObject]) -> bool:
         return True
     taints = [taint for taint in all_taints if taint.get("effect") in ("NoSchedule", "NoExecute")]
     return all(any(tolerates(toleration, taint) for toleration in tolerations) for taint in taints)
-
-
-def allocation_results(claim: ReadOnlyObject | None) -> Sequence[Object]:
-    """Return an entry for each device that is allocated to a claim."""
-    allocation = ((claim or {}).get("status") or {}).get("allocation") or {}
-    return (allocation.get("devices") or {}).get("results") or ()

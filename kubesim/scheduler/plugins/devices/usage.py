@@ -4,8 +4,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from kubesim.api.device_claims import allocation_results
 from kubesim.scheduler.plugins.devices.capacity import Amounts, share_of
-from kubesim.scheduler.plugins.devices.slices import NodePool, Pool, allocation_results
+from kubesim.scheduler.plugins.devices.slices import NodePool, Pool
 from kubesim.types import Object, ReadOnlyObject
 
 
