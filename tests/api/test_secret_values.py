@@ -44,6 +44,8 @@ def refusal(function, *arguments):
         secret(stringData={"password": NUMBER}),
         secret(password=TEXT),
         secret(stringData=f"password={TEXT}"),
+        secret(metadata={"name": "new"}, stringData={f"password:{TEXT}": None}),
+        secret(data={f"password={TEXT}": ""}),
         f"{YAML}*horse\n",
         f"{YAML}!!int horse\n",
         f"{YAML}x\n---\npassword={TEXT}\n",

@@ -6,6 +6,7 @@ Upstream: ValidateSecret.
 """
 
 import base64
+import re
 from collections.abc import Sequence
 
 from kubesim.api import field, names
@@ -13,7 +14,6 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go import json_text
 from kubesim.api.kinds.contract import CHANGES_FIRST, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell, length_cell
-from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import text_at, with_defaults
 from kubesim.api.kinds.parts.metadata import (
@@ -45,11 +45,20 @@ def _default(secret: Object) -> Object:
     return {**without_string_data, "data": {**(defaulted.get("data") or {}), **encoded}} if encoded else without_string_data
 
 
+def _key_errors(key: str) -> list[FieldError]:
+    """Validate a key. YAML reads ``{password:value}`` and ``{password=value}`` as one key, so no error shows the part after the sign."""
+    messages = names.check_config_key(key)
+    if not messages:
+        return []
+    shown = re.sub(r"(?<=[:=]).+", REDACTED, key, flags=re.DOTALL)
+    return [field.invalid(f"data[{shown}]", shown, message) for message in messages]
+
+
 def _validate(secret: Object) -> Sequence[FieldError]:
     data = secret.get("data") or {}
     errs = metadata_errors(secret)
     for key in data:
-        errs += syntax_errors(key, f"data[{key}]", names.check_config_key)
+        errs += _key_errors(key)
     if sum(len(value or "") * 3 // 4 for value in data.values()) > SIZE_MAX:  # the size after base64 decoding
         errs.append(field.too_long("data", SIZE_MAX))
     type_ = secret.get("type", "")
