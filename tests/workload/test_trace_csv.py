@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from kubesim.workload.node_sources import make_nodes
 from kubesim.workload.traces.reading import read_node_csv, read_trace
 
 CLEAN = "name,arrival,duration,cpu,memory\na,0,1500,0.5,1Gi\nb,90,60,2,512Mi\n"
@@ -92,6 +93,37 @@ def test_a_host_that_is_listed_for_each_partition_is_refused(tmp_path, header):
     path.write_text(f"{path.read_text()}c01,16,64000\n")
     with pytest.raises(ValueError, match=r"nodes.csv:4: .*'c01'.*nodes.csv:2; a node needs one row, also if it is in several partitions$"):
         read_node_csv(path, print)
+
+
+SINFO_LONG = """NODELIST   NODES PARTITION       STATE CPUS    S:C:T MEMORY TMP_DISK WEIGHT AVAIL_FE REASON
+c01            1     main*        down   16    2:8:1  64000        0      1   (null) Not responding
+"""
+SINFO_LISTINGS = [
+    SINFO_LONG,
+    f"$ sinfo -Nl\nMon May 05 09:00:00 2025\n{SINFO_LONG}",
+    "NODELIST   NODES PARTITION STATE\nc01            1     main* idle\n",
+    "PARTITION AVAIL  TIMELIMIT  NODES  STATE NODELIST\nmain*        up   infinite      2   idle c[01-02]\n",
+]
+
+
+@pytest.mark.parametrize("name", ["nodes.txt", "nodes.csv"])
+@pytest.mark.parametrize("listing", SINFO_LISTINGS, ids=range(len(SINFO_LISTINGS)))
+def test_a_listing_of_sinfo_gets_the_command_that_prints_a_table(tmp_path, name, listing):
+    path = tmp_path / name
+    path.write_text(listing)
+    with pytest.raises(ValueError, match=r"a listing of `sinfo`.*echo name cpu memory_mib; sinfo"):
+        make_nodes(path)
+    path.write_text("name cpu memory_mib\nc01 16 64000\n")
+    assert make_nodes(path)[0]["status"]["allocatable"]["memory"] == "64000Mi"
+
+
+def test_the_mebibytes_of_sinfo_never_pass_for_bytes(tmp_path):
+    path = tmp_path / "nodes.csv"
+    path.write_text("NODELIST,CPUS,MEMORY\ngpu01,224,2063000\n")
+    with pytest.raises(ValueError, match="rename the column to memory_mib"):
+        make_nodes(path)
+    path.write_text("NODELIST,CPUS,MEMORY\ngpu01,224,2Ti\n")
+    assert make_nodes(path)[0]["status"]["allocatable"]["memory"] == "2Ti"
 
 
 def test_a_range_of_hosts_is_not_one_node(tmp_path):

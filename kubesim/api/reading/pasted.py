@@ -5,7 +5,7 @@
     node-1   Ready    <none>   12d   v1.36.0
 
 Such text lacks fields that the scheduler reads. So it is not parsed, and the error names the command that prints the whole objects.
-Only a table with custom columns can have the sizes of nodes, and ``aligned_rows`` reads that.
+Only a table with custom columns can have the sizes of nodes, and ``aligned_rows`` reads that. Slurm's ``sinfo`` gets such an error too.
 """
 
 import re
@@ -35,6 +35,12 @@ _KUBECTL_OUTPUTS = (
     (r"NAME\s+CPU\(cores\)", "top", NODES_ADVICE),
     (r"Name:\s\s+\S+\s+Namespace:", "describe", OBJECTS_ADVICE),
     (r"(?:NAMESPACE\s+)?NAME\s+READY\s", "get", OBJECTS_ADVICE),
+)
+# The headers of `sinfo`, `sinfo --Node` and `sinfo --Node --long`. A prompt and a date may precede them.
+_SINFO_HEADER = r"(?:.*\n){0,3}[ \t]*(?:PARTITION +AVAIL +TIMELIMIT|NODELIST +NODES +PARTITION +STATE(?:\s*\n|.* MEMORY ))"
+SINFO_ADVICE = (
+    """for a table with one row per node and a unit for its memory, run """
+    """`(echo name cpu memory_mib; sinfo --Node --noheader --format "%N %c %m" | sort -u) > nodes.csv`"""
 )
 
 
@@ -70,7 +76,7 @@ def _plain_cell(cell: str) -> str:
 
 
 def refuse_kubectl_text(text: str, source: str) -> None:
-    """Raise ManifestError if a text begins like a table or a description from kubectl."""
+    """Raise ManifestError if a text begins like a table or a description from kubectl, or like a listing from sinfo."""
     head = text[:HEAD_LENGTH]
     if "apiVersion" in head:  # a manifest should not pay for compiling the patterns
         return
@@ -78,3 +84,5 @@ def refuse_kubectl_text(text: str, source: str) -> None:
     for pattern, command, advice in _KUBECTL_OUTPUTS:
         if re.match(pattern, output):
             raise refusal(source, f"this is the text of `kubectl {command}`, which lacks fields that the scheduler reads; {advice}")
+    if re.match(_SINFO_HEADER, output):
+        raise refusal(source, f"this is a listing of `sinfo`; {SINFO_ADVICE}")

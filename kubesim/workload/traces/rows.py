@@ -23,6 +23,7 @@ from kubesim.workload.traces.trace import Template
 
 GPUS_MAX = 1024
 PRIORITY_MAX = 1_000_000_000
+SINFO_MEMORY_MIB_MAX = 2**26  # no node has 64 TiB, and none as little as 64 MiB
 RACK_LABEL = "rack"  # what the column "rack_size" of a table of nodes sets
 TIME_FIELDS = ("arrival", "duration", "start", "end", "time_limit", "cancel_after")
 TEMPLATE_FIELDS = ("namespace", "labels", "priority", "node_selector", "gpu_model", "topology")
@@ -148,6 +149,10 @@ def _node_template(row: Row) -> Object:
     for field in ("cpu", "memory"):
         if field not in row.cells:
             raise row.error(field, f"the node's {field}")
+    # sinfo prints MiB without a unit. From 1 TiB on, that number is large enough to pass for bytes.
+    is_from_sinfo = row.headers["memory"] == ("MEMORY", "") and row.headers.get("name", ("", ""))[0] in ("NODELIST", "HOSTNAMES")
+    if is_from_sinfo and 0 < (row.number("memory", row.cells["memory"].rstrip("+")) or 0) < SINFO_MEMORY_MIB_MAX:
+        raise row.error("memory", cells.EXPECTED_UNIT, Advice("sinfo prints MiB, so rename the column to memory_mib"))
     counts = {
         **{field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field},  # as example.com/fpga
         GPU: cells.integer(row, "gpu", low=0, high=GPUS_MAX),
