@@ -12,6 +12,7 @@ from kubesim.studies.compare.custom_metrics import EXPECTED_FAILURES
 from kubesim.studies.compare.paired import summarise
 from kubesim.studies.compare.sentences import summary_sentences
 from kubesim.studies.compare.variants import Setting
+from kubesim.studies.replay.synthetic import generate_trace
 from kubesim.testing import builders
 from kubesim.workload.generators import deployment
 
@@ -374,7 +375,8 @@ def test_the_answer_names_saved_nodes_before_fragmentation():
 
 def test_a_gain_and_a_loss_in_fragmentation_are_judged_alike():
     """Backfilling shortens the run. One resource is then stranded less, and the other more."""
-    comparison = kubesim.compare({"fifo": {"queue": "fifo"}, "backfill": {"queue": "backfill"}}, generate=1000, seeds=3, workers="serial")
+    variants = {name: {"queue": name} for name in ("fifo", "backfill")}
+    comparison = kubesim.compare(variants, trace=generate_trace(1000), seeds=3, workers="serial")
     verdicts = {row["verdict"] for row in comparison.table if row["metric"].endswith("_fragmentation") and row["variant"] == "backfill"}
     assert "higher" in verdicts
     assert verdicts.isdisjoint({"better", "worse"})

@@ -34,7 +34,7 @@ NO_SPREAD = "no spread"  # stands in a cell in place of the confidence interval
 VARYING_OPTIONS = f"{spell_option('--slice')} and {spell_option('--shuffle-nodes')}"
 NO_SPREAD_NOTE = f'"{NO_SPREAD}": no seed varies this metric, so it has no interval; {VARYING_OPTIONS} vary the input.'
 NEUTRAL_NOTE = (
-    '"higher" and "lower" mark a clear difference that is neither a gain nor a loss: the metric has no better side, '
+    '"higher" and "lower" mark a clear difference that is neither a gain nor a loss: the metric has no good direction, '
     "or the variants ran for different times, or did different work."
 )
 
