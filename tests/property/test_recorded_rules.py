@@ -21,7 +21,7 @@ from kubesim._core.formula import premises
 from kubesim.errors import PluginError
 from kubesim.scheduler import ScalarPlugin
 from kubesim.scheduler.framework import node_rule, rules, scalar_plugin, score_function
-from kubesim.scheduler.framework.formulas import node_paths, recorder, recording
+from kubesim.scheduler.framework.formulas import recorder, recording
 from kubesim.testing import builders
 from tests.property.scores.plugins import PluginProgram
 from tests.property.scores.programs import Program, Unrecorded
@@ -134,6 +134,10 @@ def plugin_in_an_engine(rng, plugin, tick):
         requests |= rng.choice([{}, {}, {}, {"nvidia.com/gpu": "1"}])
         if rng.random() < 0.1:
             del requests["memory"]
+        if number > 3 and rng.random() < 0.3:  # these Pods differ only in fields that the plugin has not read of the first ones
+            requests.update(cpu="100m", memory="1Gi")
+            more = {"cpu": f"{rng.randint(2, 9)}00m"}
+            pod["spec"] |= rng.choice([{"overhead": more}, {"initContainers": [{"name": "first", "resources": {"requests": more}}]}])
         if rng.random() < 0.1 and len(names) > 3:
             engine.remove_node(names.pop(rng.randrange(len(names))))
         decision = engine.schedule(pod)
@@ -285,9 +289,8 @@ def test_a_missing_kind_of_premise_is_noticed(name, monkeypatch):
 
 PLUGIN_BUGS = {
     "integers count as exact": (recording.Recording, "doubt_unless_exact", lambda *_: None),
-    "errors of floats are lost": (recording.Recording, "require_finite", lambda *_: None),
+    "all Pods count as plain": (node_rule, "OTHER_REQUEST_FIELDS", frozenset()),
     "branches have no guard": (recording.Recording, "require", lambda *_: None),
-    "`is` is recorded": (node_paths, "_may_compare_integers_by_identity", lambda code: False),
 }
 
 

@@ -53,6 +53,7 @@ RECORDED = {
     "int and round": lambda self, pod, node: int(50 * share(pod, node)) + round(40 * share(pod, node)) + round(share(pod, node), 2),
     "math": lambda self, pod, node: math.floor(20 * math.sqrt(share(pod, node))) + math.log(1 + share(pod, node)),
     "powers": lambda self, pod, node: 50 * share(pod, node) ** 2 + node.free("gpu") ** 2,
+    "shifts": lambda self, pod, node: (node.free("memory") >> 30) + share(pod, node),
     "branches": lambda self, pod, node: 0 if share(pod, node) < 0.8 else max(0, min(100, 90 * share(pod, node))),
     "arguments": lambda self, pod, node: self.arguments.get("factor", 70) * share(pod, node),
     "a check for 0": lambda self, pod, node: share(pod, node) / node.allocatable("gpu") if node.allocatable("gpu") else 0,
@@ -97,6 +98,15 @@ def test_the_nodes_on_which_it_raises_get_plain_calls():
         scheduled(plugin)
     filtering = plugin_of(score_node=plugin.score_node, filter_node=lambda self, pod, node: None if node.free("gpu") else "no GPU")
     assert work_of(filtering, node_count=60).formula_choices > POD_COUNT
+
+
+def test_an_error_in_a_value_that_is_not_used_is_raised():
+    def score_node(self, pod, node):
+        _ = 1.0 / (node.allocatable("cpu") - 9000 + node.allocatable("pods") - node.free("pods") - 1)
+        return 100 * (node.allocatable("cpu") == 9000) + 0 * share(pod, node)
+
+    with pytest.raises(ZeroDivisionError):  # once a node of 9 CPUs has one Pod
+        scheduled(plugin_of(score_node=score_node))
 
 
 def test_a_state_from_pre_score_is_not_taken_for_the_pod():

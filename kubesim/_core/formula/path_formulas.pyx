@@ -1,27 +1,31 @@
 """``PathFormulas``: run the recorded paths of a ``ScalarPlugin``'s method on the rows (nodes) of the node table.
 
 A *path* is one way through the method's branches. Its formula gives NaN for the rows that go another way, or for which it is in doubt.
-A row for which all paths give NaN is *open*, and gets a plain call. So does the first row of each path. That call tests the formula,
-shows the type of its results, and records what the path reads of the Pod and the node.
+A row for which all paths give NaN is *open*, and gets a plain call. So does the first row of a new path. That call tests the formula,
+records what the path reads of the Pod and the node, and gives an *example* of its results.
 
-For example, with the paths A and B, the rows ``A A B open A B`` need calls for the first, the third and the fourth.
+For example, with the new paths A and B, the rows ``A A B open A B`` need calls for the first, the third and the fourth.
 """
 
 cimport cython
+from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.math cimport isnan
-from libc.stdint cimport int8_t, int64_t
+from libc.stdint cimport int8_t, int64_t, uint32_t
 
 from kubesim._core.formula.programs cimport FORMULAS_MAX, Formulas, fill
 from kubesim._core.formula.structs cimport SLOTS, STEP
+from kubesim._core.scheduler.memory cimport allocate
 from kubesim._core.scheduler.placement cimport Rows
 
 import numpy as np
+
+from kubesim._core.scheduler.row_results import score_array
 
 cdef enum:
     OPEN = -1
     NO_NODE = -2  # such a row is left to the loop of plain calls too, which gives it 0
 
-cdef object FLOAT64 = np.dtype(np.float64), INT8 = np.dtype(np.int8), zeros = np.zeros
+cdef object FLOAT64 = np.dtype(np.float64), INT64 = np.dtype(np.int64), empty = np.empty
 
 
 @cython.final
@@ -29,10 +33,12 @@ cdef class PathFormulas(Formulas):
     """The paths of one method, for the Pods that request the same resources."""
 
     cdef bint is_constant[FORMULAS_MAX]  # whether a path returns the same object for all its rows, as each of a filter's does
+    cdef list examples                   # by path; None until it is tested
     cdef readonly bint is_refuted        # whether a plain call has given another result than a formula
 
     def __init__(self):
         Formulas.__init__(self, is_portable=False)
+        self.examples = [None] * FORMULAS_MAX
 
     @property
     def is_empty(self):
@@ -55,50 +61,53 @@ cdef class PathFormulas(Formulas):
         self.count -= 1
 
     def evaluate(self, table, requests, rows):
-        """Return the value of each row, the number of its path or a negative one, and the number of open rows."""
-        cdef Py_ssize_t number, start, open_count = 0
+        """Run the formulas on some rows, for a Pod with these requests."""
+        cdef Py_ssize_t number, start
         cdef const int64_t[:] rows_K = rows
         cdef Rows amounts = <Rows?> table.rows
-        values = zeros(len(rows_K), FLOAT64)
-        paths = zeros(len(rows_K), INT8)
-        cdef double[::1] values_K = values
-        cdef int8_t[::1] path_K = paths
+        cdef Evaluation found = Evaluation(self, rows)
         for number in range(len(self.requests)):
             fill(self.request_items + number * STEP, requests[self.requests[number]])
         for number in range(self.count):
             self.loops.run(&self.formulas[number].scalars, NULL, 0, 1)
         self.pack_fields(table, amounts, rows, rows_K)
         for number in range(self.row_count):
-            path_K[number] = OPEN if amounts.alive_N[rows_K[number]] else NO_NODE
+            found.path_K[number] = OPEN if amounts.alive_N[rows_K[number]] else NO_NODE
         for start in range(0, self.row_count, <Py_ssize_t> SLOTS):
-            open_count += self.evaluate_block(start, &values_K[start], &path_K[start])
-        return values, paths, open_count
+            found.open_count += self.evaluate_block(start, found.values_K + start, found.path_K + start)
+        return found
 
     cdef int pack_fields(self, table, Rows amounts, rows, const int64_t[:] rows_K) except -1:
         """Copy what ``NodeView.free`` and ``NodeView.allocatable`` give for some rows to ``packed``."""
-        cdef Py_ssize_t number, index, row, column
+        cdef Py_ssize_t number, index, row, column, width
+        cdef Py_ssize_t count = len(rows_K)
         cdef int64_t is_free
+        cdef const int64_t *allocatable
+        cdef const int64_t *used
         cdef const int64_t[:] counted_K
         cdef double *packed
         cdef dict column_of = table.columns.index_of
-        self.reserve(len(rows_K))
+        self.reserve(count)
         for number, (kind, resource) in enumerate(self.fields):
             packed = self.packed + number * self.stride
             is_free = kind == "free"
             if resource == "pods":
-                for index in range(self.row_count):
+                for index in range(count):
                     row = rows_K[index]
                     packed[index] = amounts.count_max_N[row] - is_free * amounts.count_N[row]
             elif table.devices is not None:
                 allocatable_K, used_K = table.amounts(resource, rows)
                 counted_K = allocatable_K - used_K if is_free else allocatable_K
-                for index in range(self.row_count):
+                for index in range(count):
                     packed[index] = counted_K[index]
             else:
                 column = column_of[resource] if resource in column_of else table.column(resource)
-                for index in range(self.row_count):
+                allocatable = &amounts.allocatable_NR[0, column]
+                used = &amounts.used_NR[0, column]
+                width = amounts.allocatable_NR.shape[1]
+                for index in range(count):
                     row = rows_K[index]
-                    packed[index] = amounts.allocatable_NR[row, column] - is_free * amounts.used_NR[row, column]
+                    packed[index] = allocatable[row * width] - (used[row * width] if is_free else 0)
 
     cdef Py_ssize_t evaluate_block(self, Py_ssize_t start, double *values, int8_t *paths) noexcept:
         """Try the paths in turn on up to ``SLOTS`` rows, and return how many stay open."""
@@ -118,42 +127,96 @@ cdef class PathFormulas(Formulas):
                     open_count -= 1
         return open_count
 
-    def call_the_rest(self, call, rows, double[::1] values_K, int8_t[::1] path_K):
-        """Make the plain calls that ``evaluate`` has left, in the order of the rows, and return their results.
 
-        ``call`` takes a list of rows. Afterwards, the rows that it has got are those with a negative number in ``path_K``.
+@cython.final
+cdef class Evaluation:
+    """What the formulas have given for K rows."""
+
+    cdef PathFormulas formulas
+    cdef object rows
+    cdef Py_ssize_t count
+    cdef list memory
+    cdef double *values_K
+    cdef int8_t *path_K  # the number of each row's path, or a negative one
+    cdef readonly Py_ssize_t open_count
+    cdef readonly Py_ssize_t called_count  # the rows that ``complete`` has left to plain calls
+
+    def __cinit__(self, PathFormulas formulas not None, rows):
+        self.formulas = formulas
+        self.rows = rows
+        self.count = len(rows)
+        self.memory = []
+        self.values_K = <double *> allocate(self.memory, self.count * (sizeof(double) + 1))
+        self.path_K = <int8_t *> (self.values_K + self.count)
+
+    def open_rows(self):
+        return self.rows[[index for index in range(self.count) if self.path_K[index] == OPEN]]
+
+    def complete(self, call, bint is_plain_pod):
+        """Return the array that plain calls would give, and a list with a result of each type in it. ``call`` takes a list of rows.
+
+        For a Pod that is not plain, each path counts as new, since it may read more of that Pod than of those before.
         """
+        cdef list examples = self.formulas.examples if is_plain_pod else [None] * FORMULAS_MAX
+        cdef list called = []
+        cdef uint32_t used_paths = self.call_the_rest(call, examples, called)
+        cdef Py_ssize_t path
+        typical = called + [examples[path] for path in range(self.formulas.count) if used_paths >> path & 1]
+        self.called_count = len(called)
+        typical_K = score_array(typical)
+        results = self.values_as(typical_K.dtype)
+        if called:
+            results[[index for index in range(self.count) if self.path_K[index] < 0]] = typical_K[: len(called)]
+        return results, typical
+
+    cdef uint32_t call_the_rest(self, call, list examples, list called) except? 0:
+        """Make the plain calls in the order of the rows, and mark those rows as open. Return a bit for each path of the other rows."""
+        cdef PathFormulas formulas = self.formulas
         cdef Py_ssize_t index, path
         cdef Py_ssize_t done_count = 0
-        cdef list results = []
-        cdef double constants[FORMULAS_MAX]
-        cdef bint is_tested[FORMULAS_MAX]
-        for path in range(<Py_ssize_t> FORMULAS_MAX):
-            is_tested[path] = False
-        for index in range(len(path_K)):
-            path = path_K[index]
+        cdef uint32_t used_paths = 0
+        for index in range(self.count):
+            path = self.path_K[index]
             if path < 0:
                 continue
             if done_count < index:
-                results += call(rows[done_count:index].tolist())
+                called += call(self.rows[done_count:index].tolist())
                 done_count = index
-                if not self.premises.hold():  # a path without a formula may change what the others read
+                if not formulas.premises.hold():  # a path without a formula may change what the others read
                     break
             done_count += 1
-            if not is_tested[path]:
-                is_tested[path] = True
-                path_K[index] = OPEN
-                (result,) = call([rows.item(index)])
-                results.append(result)
-                if self.is_constant[path]:
-                    constants[path] = result
-                elif result != values_K[index]:
-                    self.is_refuted = True
+            if examples[path] is None:
+                self.path_K[index] = OPEN
+                called += call([self.rows.item(index)])
+                examples[path] = called[len(called) - 1]
+                if not formulas.is_constant[path] and examples[path] != self.values_K[index]:
+                    formulas.is_refuted = True
                     break
-            elif self.is_constant[path]:
-                values_K[index] = constants[path]
-        if done_count < len(path_K):
-            path_K[done_count:] = OPEN
-            values_K[done_count:] = 0
-            results += call(rows[done_count:].tolist())
-        return results
+                continue
+            used_paths |= <uint32_t> 1 << path
+            if formulas.is_constant[path]:
+                self.values_K[index] = examples[path]
+        if done_count < self.count:
+            called += call(self.rows[done_count:].tolist())
+        for index in range(done_count, self.count):
+            self.path_K[index] = OPEN
+        return used_paths
+
+    cdef object values_as(self, dtype):
+        """Return the values in a new array. Those of the open rows are 0."""
+        cdef Py_buffer view
+        cdef Py_ssize_t index
+        cdef double value
+        cdef bint is_integer = dtype is INT64
+        results = empty(self.count, INT64 if is_integer else FLOAT64)
+        PyObject_GetBuffer(results, &view, PyBUF_WRITABLE)
+        for index in range(self.count):
+            value = self.values_K[index] if self.path_K[index] >= 0 else 0
+            if is_integer:
+                (<int64_t *> view.buf)[index] = <int64_t> value
+            else:
+                (<double *> view.buf)[index] = value
+        PyBuffer_Release(&view)
+        if is_integer or dtype is FLOAT64 or (dtype.kind == "u" and results.min() < 0):  # numpy makes floats of -1 and 2**63
+            return results
+        return results.astype(dtype)

@@ -5,13 +5,11 @@ wait longer. So a method without a formula loses a few recordings in a whole run
 """
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-import numpy as np
+from typing import TYPE_CHECKING, Any
 
 from kubesim._core.scheduler.node_calls import NodeReader, TypeChecked
-from kubesim._core.scheduler.row_results import score_array
-from kubesim.api.resources import pod_requests
+from kubesim._core.scheduler.pods import summed_requests
+from kubesim.api.resources import amount_of, pod_requests
 from kubesim.scheduler.framework.rules import FOR_EVER
 from kubesim.scheduler.state import Ints, NodeTable
 from kubesim.types import Object
@@ -24,13 +22,8 @@ RECORDING_COST = 1024  # in plain calls
 PAUSE_FACTOR = 4
 KINDS_MAX = 32  # of Pods, by the names of their requests
 ROW_STRIDE = 7919  # a prime, so that each recording begins at another of the open rows
-
-
-class Results(NamedTuple):
-    """The result of each row, and those of the plain calls among them. These have all the types that plain calls alone would give."""
-
-    all_K: Any
-    called: list[Any]
+OTHER_REQUEST_FIELDS = frozenset(("initContainers", "resources", "overhead"))  # a *plain* Pod has requests only in its containers
+Results = tuple[Any, list[Any]]  # the array of all rows' results, and a list with a result of each type in it
 
 
 class NodeRule:
@@ -63,23 +56,29 @@ class NodeRule:
         if not self._formulas_by_names and self._open_count + len(rows_K) < self._open_count_max:
             self._open_count += len(rows_K)
             return None
-        requests = pod_requests(pod["spec"])
+        spec = pod["spec"]
+        is_plain = bool(spec.get("containers")) and OTHER_REQUEST_FIELDS.isdisjoint(spec)
+        requests = summed_requests(spec["containers"], amount_of, 0, 0)[0] if is_plain else pod_requests(spec)
         names = tuple(requests)
         formulas = self._formulas_for(method, names)
         if formulas is None:
             return None
-        values_K, path_K, open_count = formulas.evaluate(table, requests, rows_K)
-        while open_count and self._open_count + open_count >= self._open_count_max:
-            open_rows = rows_K[(path_K < 0) & (table.alive_N[rows_K] != 0)]
-            if self._record(formulas, requests, table, open_rows):
-                values_K, path_K, open_count = formulas.evaluate(table, requests, rows_K)
+        found = formulas.evaluate(table, requests, rows_K)
+        while found.open_count and self._open_count + found.open_count >= self._open_count_max:
+            if self._record(formulas, requests, table, found.open_rows()):
+                found = formulas.evaluate(table, requests, rows_K)
             elif not self._formulas_by_names:
                 return None
-        self._open_count += open_count
+        self._open_count += found.open_count
         if formulas.is_empty:  # so that a method without any formula takes the first exit
             del self._formulas_by_names[names]
             return None
-        return self._completed(formulas, call, rows_K, values_K, path_K)
+        results = found.complete(call, is_plain)
+        self.formula_count += found.called_count < len(rows_K)
+        self.replaced_count += len(rows_K) - found.called_count
+        if formulas.is_refuted:
+            self._drop("its formula gives other results than a plain call", is_for_good=True)
+        return results
 
     def _formulas_for(self, method: object, names: tuple[str, ...]) -> "PathFormulas | None":
         formulas = self._formulas_by_names.get(names)
@@ -111,23 +110,12 @@ class NodeRule:
         except NotImplementedError as error:
             self._drop(str(error), is_for_good=True)
             return False
-        if formulas.evaluate(table, requests, open_rows)[2] == len(open_rows):
+        if formulas.evaluate(table, requests, open_rows).open_count == len(open_rows):
             formulas.drop_last_path()
             return self._pause("values that are not finite, or integers above 2**53")
         self._open_count = 0
         self._paid_count = max(self._paid_count, self.replaced_count) + PAUSE_FACTOR * RECORDING_COST
         return True
-
-    def _completed(self, formulas: "PathFormulas", call: Callable[..., Any], rows_K: Ints, values_K: Any, path_K: Any) -> Results:
-        called = formulas.call_the_rest(call, rows_K, values_K, path_K)
-        if formulas.is_refuted:
-            self._drop("its formula gives other results than a plain call", is_for_good=True)
-        self.formula_count += len(called) < len(rows_K)
-        self.replaced_count += len(rows_K) - len(called)
-        called_K = score_array(called)
-        all_K = values_K.astype(np.float64 if called_K.dtype.kind == "u" else called_K.dtype)  # only integers from 2**63 are unsigned
-        all_K[path_K < 0] = called_K
-        return Results(all_K, called)
 
     def _pause(self, reason: str) -> bool:
         self.no_formula_reason = reason

@@ -140,7 +140,7 @@ class ScalarPlugin(Plugin):
         if len(rows_K) >= ROWS_MIN and (
             found := self.__by_formula(self.__filter_rule, self.__calls.codes, self.filter_node, state, rows_K)
         ):
-            return found.all_K
+            return found[0]
         return int_array(self.__calls.codes(self.table, self.filter_node, state, rows_K.tolist()))
 
     def filter_row(self, state: Object, row: int) -> int:
@@ -155,11 +155,14 @@ class ScalarPlugin(Plugin):
 
     def score(self, state: Object, rows: RowsOrAll) -> Scores:
         rows_K = self.table.index(rows)
-        found = len(rows_K) >= ROWS_MIN and self.__by_formula(self.__score_rule, self.__calls.scores, self.score_node, state, rows_K)
-        scores = found.called if found else self.__calls.scores(self.table, self.score_node, state, rows_K.tolist())
+        if len(rows_K) >= ROWS_MIN and (found := self.__by_formula(self.__score_rule, self.__calls.scores, self.score_node, state, rows_K)):
+            scores_K, scores = found
+        else:
+            scores = self.__calls.scores(self.table, self.score_node, state, rows_K.tolist())
+            scores_K = score_array(scores)
         if self.normalization is not Normalization.NONE and self.checks is not None:
             self.checks.note_ints(scores)
-        return found.all_K if found else score_array(scores)
+        return scores_K
 
     def score_row(self, state: Object, row: int) -> float:
         return self.__calls.scores(self.table, self.score_node, state, [row])[0]

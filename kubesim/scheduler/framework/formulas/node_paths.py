@@ -30,6 +30,7 @@ NUMBERS = (int, float, bool, np.float64, np.int64, np.bool_)
 # numpy's other loops may round a single number otherwise than an array.
 EXACT_OPERATIONS = ON_INTEGERS | {*COMPARING.values(), *ARITHMETIC.values(), "astype", "positive", "square"} - {"power"}
 EXPONENTS = range(1, 5)  # of an integer
+SHIFTS = range(53)
 
 
 class NodeSymbol(Symbol):
@@ -43,6 +44,8 @@ class NodeSymbol(Symbol):
             self._recording.stop(f"np.{name} of a single number")
         if not all(any(kind is each for each in NUMBERS) for kind in kinds):
             self._recording.stop("an operand that is no plain number")
+        if name == "right_shift" and kinds[0] is int and type(operands[1]) is int and operands[1] in SHIFTS:
+            return self // 2 ** operands[1]
         if name != "pow":
             return super()._apply(name, function, *operands, where=where)
         if kinds == [int, int] and type(operands[1]) is int and operands[1] in EXPONENTS:
