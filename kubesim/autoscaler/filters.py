@@ -95,9 +95,13 @@ class Filters:
 
     def equivalence_key(self, pod: Pod) -> Hashable:
         """Return a key that is equal for Pods that all filters treat alike, or the Pod itself if a filter may read its name."""
-        facts = pod.facts
-        is_unique = not self.allows_plain_pods or facts.has_claims or facts.features & DEVICES
-        return pod if is_unique else (facts, pod.info.group_key(), pod.owner)
+        return replica_key(pod) if self.allows_plain_pods else pod
+
+
+def replica_key(pod: Pod) -> Hashable:
+    """Return a key that is equal for Pods that the built-in filters treat alike. Random draws follow it, so an idle plugin changes none."""
+    facts = pod.facts
+    return pod if facts.has_claims or facts.features & DEVICES else (facts, pod.info.group_key(), pod.owner)
 
 
 def filters_only(config: SchedulerConfig) -> SchedulerConfig:

@@ -17,6 +17,7 @@ from kubesim._core.autoscaler.search import Search
 from kubesim.api.node_labels import HOSTNAME
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import node_amounts
+from kubesim.autoscaler.filters import replica_key
 from kubesim.autoscaler.records import READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial, format_reason_counts
 from kubesim.autoscaler.view import View
@@ -71,7 +72,11 @@ def pack(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate, node
         return sum(requests.get(name, 0) / allocatable[name] for name in ("cpu", "memory") if allocatable.get(name))
 
     estimate = _Estimate(trial, template, node_count_max, stream)
-    for pods in sorted(groups, key=size, reverse=True):
+    replicas: dict[Hashable, list[Pod]] = {}  # a user's plugin makes each Pod a group of its own, so join those again
+    for pods in groups:
+        controller_kind, _ = pods[0].owner
+        replicas.setdefault(replica_key(pods[0]) if controller_kind else pods[0], []).extend(pods)
+    for pods in sorted(replicas.values(), key=size, reverse=True):
         estimate.add(pods)
     trial.undo(mark)
     return Packing(len(estimate.used_rows), estimate.placed)

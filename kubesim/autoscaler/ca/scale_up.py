@@ -17,6 +17,7 @@ from kubesim.autoscaler.ca.expanders import Option
 from kubesim.autoscaler.ca.groups import Group
 from kubesim.autoscaler.ca.similarity import difference
 from kubesim.autoscaler.cloud import capacity_of
+from kubesim.autoscaler.filters import replica_key
 from kubesim.autoscaler.options import UNLIMITED, CaOptions
 from kubesim.autoscaler.packing import equivalence_groups, fit_anywhere, groups_that_fit, pack
 from kubesim.autoscaler.records import DELETING, READY, UNREADY, UPCOMING, Node, Pod
@@ -58,13 +59,15 @@ def filter_out_schedulable(trial: Trial, make_stream: Callable[[], Stream]) -> t
     refused: set[Hashable] = set()  # once a controller's Pod fits nowhere, equivalent Pods are skipped
     for pod in pods:
         owner_kind = pod.owner[0]  # "" for a Pod without a controller
-        if refused and owner_kind and view.filters.equivalence_key(pod) in refused:
+        is_like_refused = refused and owner_kind and replica_key(pod) in refused
+        if is_like_refused and view.filters.equivalence_key(pod) in refused:
             continue
-        if (row := fit_anywhere(trial, pod, search, stream)) >= 0:
+        # A Pod that is tried only because a user's plugin may tell it from the refused one draws no number.
+        if (row := trial.fit(pod, search) if is_like_refused else fit_anywhere(trial, pod, search, stream)) >= 0:
             placed[pod] = row
             pod.last_fit_row = row if phase_of(row) == READY else -1  # the row to try first in the next loop
         elif owner_kind:
-            refused.add(view.filters.equivalence_key(pod))
+            refused.add(replica_key(pod))
     return [pod for pod in pods if pod not in placed], placed
 
 

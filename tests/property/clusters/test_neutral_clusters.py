@@ -13,7 +13,7 @@ from kubesim import Cluster
 from kubesim.apiserver.identities import Identities
 from kubesim.kubelet.worker import exits
 from kubesim.testing import builders
-from tests.property.clusters.neutral_changes import CHANGES
+from tests.property.clusters.neutral_changes import CHANGES, PassAll
 from tests.property.clusters.neutral_scenes import NAMESPACE, draw_job, draw_scene, run_scene
 from tests.property.seeded import Counterexample, for_seeds
 
@@ -45,6 +45,18 @@ def check_changes(seed, names):
 def test_neutral_changes_change_no_pod(kept, seed):
     names = [name for name in CHANGES if CHANGES[name][0] == kept]
     check_changes(seed, Random(seed).sample(names, CHANGES_PER_SCENE))
+
+
+@pytest.mark.slow
+def test_an_idle_filter_changes_no_choice_of_the_cluster_autoscaler():
+    pools = [{"name": name, "allocatable": {"cpu": 4, "memory": "16Gi"}, "price": 1} for name in "abcd"]
+
+    def digest(seed, **options):
+        cluster = Cluster(nodes=2, seed=seed, autoscaler="cluster-autoscaler", pools={"pools": pools}, **options)
+        cluster.apply(builders.deployment("web", 9, cpu=3), builders.deployment("api", 9, cpu=1), builders.deployment("huge", 3, cpu=99))
+        return cluster.run_for("10m").digest
+
+    assert [digest(seed, scheduler_plugins=[PassAll]) for seed in range(4)] == [digest(seed) for seed in range(4)]
 
 
 def best_fit(pod, nodes):
