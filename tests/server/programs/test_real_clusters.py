@@ -323,3 +323,52 @@ def test_a_function_and_its_subprocesses_see_the_files_of_each_other(home):
 
     assert run(main) == "first\nsecond"
     assert sorted(os.listdir(home)) == [".kube", "first", "second"]
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("mv a a.bak; echo 3 > a", {"a": "3", "a.bak": "1", "b": "2"}),
+        ("mv b c; mv a b", {"b": "1", "c": "2"}),
+        ("mv a c; mv b a; mv c b", {"a": "2", "b": "1"}),
+        ("ln -s ~/a ~/c", {"a": "1", "b": "2", "c": "1"}),
+        ("rm a", {"a": "1", "b": "2"}),
+    ],
+)
+def test_a_subprocess_loses_no_file_at_the_top_of_the_home(home, script, expected):
+    (home / "a").write_text("1")
+    (home / "b").write_text("2")
+    run(lambda: subprocess.run(f"cd; {script}", shell=True, check=True))
+    assert {each.name: each.read_text().strip() for each in home.iterdir() if each.name != ".kube"} == expected
+
+
+def test_a_subprocess_makes_a_folder_again(home):
+    def main():
+        subprocess.run("rm -r ~/replaced; mkdir ~/replaced; echo 1 > ~/replaced/new", shell=True, check=True)
+        (home / "removed").rmdir()
+        subprocess.run("mkdir ~/removed", shell=True, check=True)
+
+    (home / "removed").mkdir()
+    (home / "replaced" / "old").mkdir(parents=True)
+    run(main)
+    assert (home / "replaced" / "new").read_text() == "1\n"
+    assert (home / "removed").is_dir()
+
+
+def test_a_subprocess_keeps_a_kubeconfig_that_its_program_makes_for_the_simulated_cluster(production, mock, home, monkeypatch):
+    def is_kept(path):
+        return subprocess.check_output("echo $KUBECONFIG", shell=True, env={"KUBECONFIG": str(path)}, text=True).strip() == str(path)
+
+    def main():
+        url = json.loads(Path(os.environ["KUBECONFIG"]).read_text())["clusters"][0]["cluster"]["server"]
+        assert is_kept(write_kubeconfig(home / "tenant", url, name="tenant"))
+        assert is_kept(home / "yet-to-be-written")
+        assert not is_kept(write_kubeconfig(home / "staging", other.url))
+        assert not is_kept(home / "missing")
+        assert not is_kept("relative")
+        assert not is_kept(home / "pipe")
+
+    other = mock()
+    os.mkfifo(home / "pipe")
+    monkeypatch.setenv("KUBECONFIG", str(home / "missing"))
+    run(main)

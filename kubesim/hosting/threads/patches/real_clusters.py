@@ -28,11 +28,12 @@ _TUNNEL = re.compile(rb"CONNECT ([!-~]+) HTTP/")
 
 
 def _calling_runtime() -> Any:
-    """Return the ``Runtime`` for which this thread may be working, as the thread of a shared pool may. None in the test's own thread."""
+    """Return the ``Runtime`` of the process to which this thread's calls are attributed, or None if they are the test's own."""
     if current.thread is not None:
         return current.thread.runtime
     if current.owner in open_runtimes:
         return current.owner
+    # The thread of a shared pool may be working for any process. The likeliest is the one whose turn it is, which sorts last.
     runtimes = sorted(open_runtimes, key=attrgetter("is_in_round"))
     test_threads = {threading.main_thread().ident, *(each.driver_ident for each in runtimes)}
     return runtimes[-1] if runtimes and threading.get_ident() not in test_threads else None
@@ -51,11 +52,13 @@ def _reported(runtime: Any) -> Iterator[None]:
 
 
 def _check(runtime: Any, server: Server) -> None:
+    """Raise RealClusterError if a server is a real cluster's."""
     host, port = server
     if server not in runtime.guard.servers or server in runtime.mock_addresses:
         return
-    # A kubeconfig may keep a local cluster that is long gone, whose port a simulated server or a Service's mock has got since.
-    own_ports = {each for loop in runtime.servers for each in loop.ports} | {each for _, each in runtime.mock_addresses.values()}
+    # A kubeconfig may still list a deleted local cluster, whose port now belongs to a simulated server or to the mock of a Service.
+    own_ports = {each for loop in runtime.servers for each in loop.ports}
+    own_ports.update(each for _, each in runtime.mock_addresses.values())
     if host != "localhost" or port not in own_ports:
         with _reported(runtime):
             raise runtime.guard.refusal(server)
@@ -77,6 +80,7 @@ def _check_connection(runtime: Any, sock: socket.socket, address: Any) -> None:
 
 
 def _check_request(default_port: int, runtime: Any, _: object, data: Any, *__: Any) -> None:
+    """Check the server that ``data`` names, if it is the start of an HTTP request."""
     if isinstance(data, bytes | bytearray | memoryview):
         head = bytes(data[:HEAD_BYTES_MAX])
         if found := _TUNNEL.match(head) or _HOST_HEADER.match(head):
@@ -84,7 +88,7 @@ def _check_request(default_port: int, runtime: Any, _: object, data: Any, *__: A
                 _check(runtime, server_of(found[1].decode(), default_port))
 
 
-def _checked_message(real: Function) -> Function:
+def _checked_sendmsg(real: Function) -> Function:
     """Wrap ``sendmsg``, to which asyncio passes a request's head and body as an iterator."""
 
     @wraps(real)
@@ -98,6 +102,8 @@ def _checked_message(real: Function) -> Function:
 
 
 def _checked(real: Function, check: Function) -> Function:
+    """Wrap a function, so that ``check`` first gets the calling runtime and the arguments."""
+
     @wraps(real)
     def call(*arguments: Any, **options: Any) -> Any:
         runtime = _calling_runtime()
@@ -120,7 +126,7 @@ def safe_options(runtime: Any, arguments: tuple[Any, ...], options: dict[str, An
 
 
 def safe_script(runtime: Any, command: str | bytes) -> str:
-    """Return the argument for a process's ``os.system``, which takes no environment. Raises RealClusterError."""
+    """Return a command that first sets the safe variables, since ``os.system`` takes no ``env``. Raises RealClusterError."""
     variables = safe_options(runtime, (command,), {})["env"]
     steps = [f"export {name}={shlex.quote(value)}" for name, value in variables.items() if os.environ.get(name) != value]
     steps += [f"unset {name}" for name in os.environ if name not in variables]
@@ -143,7 +149,7 @@ def installed() -> AbstractContextManager[None]:
     """Return a context in which the patches hold."""
     check_plain, check_tls = partial(_check_request, HTTP_PORT), partial(_check_request, HTTPS_PORT)
     checks: list[tuple[Any, str, Function]] = [
-        (_socket, "getaddrinfo", _check_lookup),  # below ``socket.getaddrinfo``, where a Service's name has already become its mock's
+        (_socket, "getaddrinfo", _check_lookup),  # not ``socket``'s, which still sees the name of a mocked Service
         (socket.socket, "connect", _check_connection),
         (socket.socket, "connect_ex", _check_connection),
         (socket.socket, "send", check_plain),
@@ -153,6 +159,6 @@ def installed() -> AbstractContextManager[None]:
         (ssl.SSLObject, "write", check_tls),
     ]
     values = [(owner, name, _checked(getattr(owner, name), check)) for owner, name, check in checks]
-    values.append((socket.socket, "sendmsg", _checked_message(socket.socket.sendmsg)))
+    values.append((socket.socket, "sendmsg", _checked_sendmsg(socket.socket.sendmsg)))
     values.append((subprocess.Popen, "__init__", _with_safe_options(subprocess.Popen.__init__)))
     return patched_attributes(values)
