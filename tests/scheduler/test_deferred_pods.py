@@ -98,3 +98,30 @@ def test_a_cluster_converges_only_after_three_timeouts_of_permit(times, is_bound
     cluster = Cluster(nodes=1, scheduler_plugins=[permit(Wait(15 * MINUTE), times)])
     cluster.apply(builders.pod("held"))
     assert ("nodeName" in cluster.run_until_converged().get("Pod", "held")["spec"]) == is_bound
+
+
+class HoldsForHours(ScalarPlugin):
+    name = "HoldsForHours"
+
+    def pre_bind(self, pod, row):
+        yield Until(lambda: False, 120 * MINUTE)
+
+
+@pytest.mark.parametrize("plugin", [permit(Wait(15 * MINUTE), 10**9), HoldsForHours], ids=["permit", "pre_bind"])
+def test_a_cluster_converges_within_its_hour_if_held_pods_take_turns_on_a_node(plugin):
+    cluster = Cluster(nodes=1, scheduler_plugins=[plugin])
+    cluster.apply([builders.pod(f"held-{number}", cpu="5") for number in range(4)])
+    assert [pod["status"]["phase"] for pod in cluster.run_until_converged().list("Pod")] == ["Pending"] * 4
+
+
+def test_a_cluster_waits_for_a_new_pod_beside_one_that_is_held_for_ever():
+    class Holds(ScalarPlugin):
+        name = "Holds"
+
+        def pre_bind(self, pod, row):
+            yield Until(lambda: False, MINUTE if pod.key == "default/new" else 600 * MINUTE)
+
+    cluster = Cluster(nodes=1, scheduler_plugins=[Holds])
+    cluster.apply(builders.pod("old"))
+    cluster.run_for("2h").apply(builders.pod("new"))
+    assert cluster.run_until_converged().get("Pod", "new")["status"]["phase"] == "Running"

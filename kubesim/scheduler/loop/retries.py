@@ -16,11 +16,13 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.waiting import GATED, QueuedPod
 from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MINUTE, parse_time
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from kubesim.scheduler.state import PodInfo
 
-HOLDS_AWAITED = 3  # how many timeouts of one Pod a cluster waits for. Each takes up to 15 minutes, and convergence gets an hour
+HOLDS_AWAITED = 3  # how many timeouts of one Pod a cluster waits for
+HOLDING_NS_MAX = 50 * MINUTE  # how long a cluster waits while no held Pod is bound. By default, convergence gets an hour
 # Given a Pod, the plugin's name, and whether that plugin holds Pods regardless of the time: whether to wait for the Pod's retry.
 OnDeferral = Callable[[PodInfo, str, bool], bool]
 
@@ -82,12 +84,14 @@ class PodRetries:
         self.on_deferral: OnDeferral | None = None
         self._holding_plugins: set[str] = set()  # the users' plugins that have held a Pod
         self._hold_counts: Counter[str] = Counter()  # by uid
+        self._holding_since_ns: int | None = None  # the first hold since a held Pod was last bound or deleted
 
     def cancel(self, uid: str) -> None:
         """Drop the timers of a Pod that is bound or deleted."""
         self.timers.cancel(uid)
         self.deferrals.cancel(uid)
-        self._hold_counts.pop(uid, None)
+        if self._hold_counts.pop(uid, 0):
+            self._holding_since_ns = None
 
     def cancel_all(self) -> None:
         """Drop all timers."""
@@ -111,13 +115,17 @@ class PodRetries:
             if queued.info.uid in self._queue.pods:
                 self.timers.add(queued.info.uid, due_ns)
 
-    def awaits_hold(self, pod: PodInfo, plugin: str) -> bool:
+    def awaits_hold(self, pod: PodInfo, plugin: str, deadline_ns: int) -> bool:
         """Count that a user's plugin begins to hold a Pod, and return whether the run is to wait for the timeout."""
         self._holding_plugins.add(plugin)
         if self.on_deferral is not None:
             return self._should_wait(pod, plugin)
         self._hold_counts[pod.uid] += 1
-        return self._hold_counts[pod.uid] <= HOLDS_AWAITED
+        if self._holding_since_ns is None:
+            self._holding_since_ns = self._kernel.now_ns
+        # Pods may take turns on one node, so they share the limit. One that is created later still gets its own.
+        since_ns = max(self._holding_since_ns, parse_time(pod.obj["metadata"]["creationTimestamp"]))
+        return self._hold_counts[pod.uid] <= HOLDS_AWAITED and deadline_ns - since_ns <= HOLDING_NS_MAX
 
     def _should_wait(self, pod: PodInfo, plugin: str) -> bool:
         is_timeless_hold = plugin in self._holding_plugins and not self._clock.is_read
