@@ -3,6 +3,7 @@
 import pytest
 
 from kubesim import Cluster, whatif
+from kubesim.testing import builders
 from tests.whatif.dumps import ZONE, app, budget, container, load, local_volume, manifest, namespace, node, obj, pod, spec, warns
 
 pytestmark = pytest.mark.slow
@@ -252,3 +253,17 @@ def test_a_policy_whose_match_condition_reads_its_parameters_is_named(expression
     binding = obj(version, "ValidatingAdmissionPolicyBinding", "b", spec=bound)
     cluster = load(namespace(), node("a"), node("b"), *app("web", "ab", spec()), binding, policy)
     assert list(whatif.drain(cluster, "a").unchecked) == ["policy p"]
+
+
+def test_an_upgrade_removes_a_node_that_has_got_a_finalizer_in_the_simulation():
+    def upgrade(finalizers):
+        spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule"}
+        web = builders.deployment("web", 4)
+        web["spec"]["template"]["spec"]["topologySpreadConstraints"] = [spread | {"labelSelector": web["spec"]["selector"]}]
+        cluster = Cluster(nodes=2)
+        cluster.apply(web)
+        for name in ("node-1", "node-2"):
+            cluster.patch("Node", name, {"metadata": {"finalizers": finalizers}})
+        return whatif.drain(cluster.run_until_converged(), "node-1", "node-2", rolling=1)
+
+    assert upgrade(["example.com/clean-up"]).pending == upgrade([]).pending == {}
