@@ -19,7 +19,7 @@ def is_secret(obj: Mapping[str, Any]) -> bool:
 
 
 def has_values(path: str) -> bool:
-    """Whether the field of a Secret at a path such as ``data.password`` may have its values. So may any unknown field."""
+    """Whether a Secret's field at a path, such as ``data.password``, may hold a secret value. An unknown field may."""
     return not path.startswith(("apiVersion", "kind", "metadata", "type", "immutable")) or bool(_COPY_ANNOTATION.search(path))
 
 
@@ -35,9 +35,10 @@ def redacted(obj: Object) -> Object:
 
 
 def without_values(text: str, secrets: Iterable[Object]) -> str:
-    """Return a text, such as a command line, with ``<secret>`` for each word that is a value of one of some stored Secrets."""
-    values = {b64decode(value or "").decode(errors="replace").strip() for each in secrets for value in (each.get("data") or {}).values()}
-    for value in sorted(values, key=lambda value: (-len(value), value)):  # one may contain another
+    """Return a text, such as a command line, with ``<secret>`` for each word that is a value in the ``data`` of ``secrets``."""
+    encoded = (value for each in secrets for value in (each.get("data") or {}).values())
+    values = {b64decode(value or "").decode(errors="replace").strip() for value in encoded}
+    for value in sorted(values, key=lambda value: (-len(value), value)):  # the longest first, since one may contain another
         if len(value) >= VALUE_CHARS_MIN:
             text = re.sub(rf"(?<!\w){re.escape(value)}(?!\w)", "<secret>", text)
     return text

@@ -112,3 +112,16 @@ def test_resources_subresources_and_names() -> None:
         "/apis/apps/v1/namespaces/n/deployments/a/scale": False,
     }
     assert {path: rule_matches(rule, Call("GET", path, "", [])) for path in asked} == asked
+
+
+def test_the_level_metadata_has_no_value_of_a_secret_even_in_a_refusal(door: Door, tmp_path: Path) -> None:
+    path = tmp_path / "audit.log"
+    secrets = "/api/v1/namespaces/default/secrets"
+    audit = audited(door, path, policy({"level": "Metadata"}, omitStages=["RequestReceived"]))
+    door.ask("POST", secrets, {"metadata": {"name": "db"}, "stringData": {"password": "horse"}})
+    for fields in ({"data": {"password": "horse!"}}, {"stringData": {"password": 918273}}, {"stringData": "horse"}):
+        door.ask("POST", secrets, {"metadata": {"name": "wrong"}, **fields})
+        door.ask("PUT", f"{secrets}/db", {"metadata": {"name": "db"}, **fields})
+    audit.close()
+    assert [each["responseStatus"]["code"] for each in events(path)] == [201] + [400] * 6
+    assert [value for value in ("horse", "aG9yc2U", "918273") if value in path.read_text()] == []

@@ -579,3 +579,16 @@ def test_a_long_list_hides_no_other_field_of_a_difference():
     arguments = [(f"args[{index}]", "'-v'", None) for index in range(10)]
     difference = PrintedDifference("Pod default/web", [], [], [*arguments, ("image", "'web'", "'proxy'")])
     assert str(difference).splitlines()[-2:] == ["  image: expected 'web', found 'proxy'", "  ... 3 more fields"]
+
+
+@pytest.mark.slow
+def test_no_report_has_the_value_of_an_input_secret(tmp_path):
+    encoded = base64.b64encode(b"battery-staple").decode()
+    secret = make("Secret", "db", data={"token": encoded}, stringData={"password": "correct-horse"})
+    found = violation(story(ignoring, secret, site(size=1)), edits="spec.size")
+    reports = f"{found} {found.scenario} {found.as_dict()}"
+    assert [value for value in ("correct-horse", "battery-staple", encoded) if value in reports] == []
+    (tmp_path / "kept.yaml").write_text(found.scenario)
+    file = read_scenario_file(str(tmp_path / "kept.yaml"))
+    again = violation(lambda cluster: file.play(lambda _: cluster.add_controller("Site", ignoring), cluster), edits=file.edits)
+    assert again.name == found.name

@@ -18,6 +18,7 @@ import orjson
 
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
+from kubesim.api.secret_values import is_secret, redacted
 from kubesim.faults.scenario import API_VERSION
 from kubesim.testing.exploration.edits.comparison import EditComparison
 from kubesim.testing.exploration.edits.definitions import SampleDefinition
@@ -271,13 +272,19 @@ def _fields_without_effect(notes: Collection[Note]) -> str:
 
 
 def _source_of(other: Input, sample: Input) -> Object | str:
-    """Return an entry of ``setup`` for another object of the scenario: its file, unless that has the sample too."""
+    """Return an entry of ``setup`` for another object of the scenario: its file, unless that has the sample too.
+
+    A Secret that is written out has placeholders for its values.
+    """
     path = other.item.rendered_from or other.item.source
     if other.item.source != sample.item.source and Path(path).exists():
         return path
     if other.creation.resource == CRD_RESOURCE and len(_json(other.item.object)) > INLINE_CHARS_MAX:
         return f"<a file with {other.name}>"
-    return other.item.object
+    obj = redacted(other.item.object)
+    if is_secret(obj) and obj.get("data"):  # the placeholders are not in base64, which ``data`` requires
+        return meta.without_keys(obj, "data") | {"stringData": obj["data"] | (obj.get("stringData") or {})}
+    return obj
 
 
 def _merge_patch(before: Object, after: Object) -> Object:
