@@ -3,6 +3,8 @@
 A loaded dump has no policy bindings, because a policy may read what a simulation lacks: real users, parameter objects, and the values that
 ``kubesim snapshot`` has redacted. But the manifests are as the real cluster would get them. So a policy that needs neither a user nor a
 parameter is enforced on the manifests' objects and their Pods. ``outsiders.py`` deals with all other policies and requests.
+
+The apiserver evaluates such a policy on every request that it matches, and then asks ``_waives`` whether to drop a denial.
 """
 
 import re
@@ -45,7 +47,7 @@ class DumpedPolicies:
         self.unchecked: dict[str, str] = {}
         objects = [item.object for item in manifest.items]
         self._keys = set(map(workload_key, objects))
-        self._stand_ins = set(map(stand_in_name, objects))  # of the custom workloads among them
+        self._stand_ins = set(map(stand_in_name, objects))  # the ReplicaSets that may stand for custom workloads
         dumped = self._snapshot.external_admission if objects else []
         self._mutators = list(_mutators([*dumped, *objects], self._snapshot))
         trusted = {trust} if isinstance(trust, str) else set(trust)
@@ -54,7 +56,8 @@ class DumpedPolicies:
         self._policies: dict[str, Admitter] = {}  # by the name of the binding
         for policy in policies_of(bindings, self._snapshot):
             stored = self._snapshot.get(VALIDATING_POLICIES, "", policy.object_name)
-            if stored and not stored["spec"].get("paramKind") and not _reads(stored, NEEDS_USER) and not policy.trust_names & trusted:
+            is_enforceable = stored and not stored["spec"].get("paramKind") and not _reads(stored, NEEDS_USER)
+            if is_enforceable and policy.trust_names.isdisjoint(trusted):
                 self._policies[name_of(policy.source)] = policy
         if self._policies:
             assert isinstance(cluster.apiserver, ApiServer), "a dump's control plane runs in one process"
@@ -64,10 +67,11 @@ class DumpedPolicies:
             admission.mark_stale()
 
     def checks(self, cluster: Cluster, binding: Object, pod: Object) -> bool:
-        """Whether a new Pod is one of the manifest's, and a binding is enforced on those. ``cluster`` may have been restarted."""
+        """Whether a binding is enforced on a new Pod. ``cluster`` has the Pod, and may be a restarted copy of the original one."""
         return self._policy_of(binding) is not None and self._is_of_manifest(cluster, pod)
 
     def _policy_of(self, binding: Object | None) -> Admitter | None:
+        """Return the policy of an enforced binding of the dump. None for any other binding, even one of the same name."""
         policy = self._policies.get(name_of(binding)) if binding else None
         return policy if policy and policy.source is binding else None
 
@@ -85,11 +89,12 @@ class DumpedPolicies:
     def _waives(self, operation: Operation, invocation: Invocation, message: str) -> bool:
         """Whether to drop a denial, because it is not about the manifest or is in doubt."""
         policy = self._policy_of(invocation.binding)
-        if policy is None:  # it is stored in the cluster
+        if policy is None:  # a binding that is stored in the cluster applies as usual
             return False
         if operation.subresource or operation.operation not in (CREATE, UPDATE):
             return True
         obj = with_metadata({**operation.obj, "kind": operation.resource.kind.kind}, namespace=operation.namespace)
+        # The manifest's own objects are checked at each write, and those that are made from them only at their creation.
         is_given = workload_key(obj) in self._keys
         if not is_given and (operation.operation == UPDATE or not self._is_of_manifest(self._cluster, obj)):
             return True
@@ -116,7 +121,7 @@ class DumpedPolicies:
 
 
 def _mutators(sources: Sequence[Object], snapshot: Snapshot) -> Iterator[tuple[str, list[Object]]]:
-    """Yield the name of each mutating webhook and policy that is not simulated, with the MatchResources that its requests all match."""
+    """Yield the name of each mutating webhook and policy that is not simulated, with the criteria that a request must all match."""
     for webhook in webhooks_of([each for each in sources if each["kind"] == "MutatingWebhookConfiguration"]):
         if rules := webhook.hook.get("rules"):
             yield webhook.name, [{**webhook.hook, "resourceRules": rules}]

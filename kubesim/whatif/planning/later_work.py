@@ -6,6 +6,7 @@ workload, and is deleted before the next is tried. Other Pods keep their room.
 """
 
 from collections import Counter
+from typing import NamedTuple
 
 from kubesim.api.meta import with_annotations, with_metadata
 from kubesim.api.reading.documents import value_at
@@ -19,13 +20,21 @@ from kubesim.whatif.demand import deferred_pods, replica_set_like, workload_key
 from kubesim.whatif.pods import workload_of
 from kubesim.workload.manifests import Item, Manifest, from_objects
 
-JOB_LABELS = ("controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name")  # the apiserver's own
+# The apiserver puts these on the template of a Job. A stand-in needs its own.
+JOB_LABELS = ("controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name")
+
+
+class _Work(NamedTuple):
+    workload: str  # as "namespace/Kind/name"
+    template: Object  # of its Pods
+    replicas: int | None  # None if its Pods run to completion
 
 
 def later_work(cluster: Cluster, manifest: Manifest) -> list[tuple[str, Item]]:
-    """Return (workload, stand-in) for the later work of a cluster to which ``manifest`` has been applied, except for its CronJobs."""
+    """Return (workload, stand-in) for a cluster's later work. All of ``manifest`` but its CronJobs has been applied to the cluster."""
     jobs = _job_templates(cluster, manifest)
-    replicas: Counter[tuple[str, ...]] = Counter()  # by workload and claims, since a StatefulSet's Pods have different ones
+    # The Pods that keep running are counted by (workload, *claims), since those of a StatefulSet differ in their claims.
+    replicas: Counter[tuple[str, ...]] = Counter()
     templates = {}
     for pod, _ in deferred_pods(cluster):
         workload = workload_of(cluster, pod)
@@ -35,10 +44,12 @@ def later_work(cluster: Cluster, manifest: Manifest) -> list[tuple[str, Item]]:
             templates[key] = template_from(pod)
         else:
             jobs[workload] = template_from(pod)
-    work = [(key[0], templates[key], count) for key, count in replicas.items()]
-    work += ((workload, template, None) for workload, template in sorted(jobs.items()))
-    stand_ins = [_stand_in(f"later-{number}", *each) for number, each in enumerate(work)]
-    return list(zip((workload for workload, _, _ in work), from_objects(stand_ins).items, strict=True)) if work else []
+    work = [_Work(key[0], templates[key], count) for key, count in replicas.items()]
+    work += (_Work(workload, template, replicas=None) for workload, template in sorted(jobs.items()))
+    if not work:
+        return []
+    stand_ins = from_objects([_stand_in(f"later-{number}", each) for number, each in enumerate(work)])
+    return [(each.workload, item) for each, item in zip(work, stand_ins.items, strict=True)]
 
 
 def _job_templates(cluster: Cluster, manifest: Manifest) -> dict[str, Object]:
@@ -47,18 +58,18 @@ def _job_templates(cluster: Cluster, manifest: Manifest) -> dict[str, Object]:
     found = {workload_key(each): value_at(each, "spec.jobTemplate.spec.template") for each in (*cluster.objects("cronjobs.batch"), *given)}
     found |= {workload_key(job): job["spec"]["template"] for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
     dropped = dropped_keys(manifest)
-    # The manifest's CronJobs have not been validated.
+    # The manifest's CronJobs have not been validated, so one may lack its Pod spec.
     return {name: template for name, template in found.items() if name not in dropped and isinstance(value_at(template, "spec"), dict)}
 
 
-def _stand_in(name: str, workload: str, template: Object, replicas: int | None) -> Object:
-    """Return a ReplicaSet with a workload's Pod template, or without ``replicas`` a Job that is a hook."""
-    namespace, _, kind_and_name = workload.partition("/")
-    labels = value_at(template, "metadata.labels")
+def _stand_in(name: str, work: _Work) -> Object:
+    """Return a ReplicaSet with a workload's Pod template, or a Job that is a Helm hook if its Pods run to completion."""
+    namespace, _, kind_and_name = work.workload.partition("/")
+    labels = value_at(work.template, "metadata.labels")
     labels = {key: value for key, value in labels.items() if key not in JOB_LABELS} if isinstance(labels, dict) else {}
     # With this annotation, admission adds what it added to the workload's dumped Pods, such as a sidecar.
-    template = {"metadata": {"labels": labels, "annotations": {ADMIT_AS: kind_and_name}}, "spec": template["spec"]}
+    template = {"metadata": {"labels": labels, "annotations": {ADMIT_AS: kind_and_name}}, "spec": work.template["spec"]}
     job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name, "namespace": namespace}, "spec": {"template": template}}
-    if replicas is not None:
-        return replica_set_like(job, replicas)
+    if work.replicas is not None:
+        return replica_set_like(job, work.replicas)
     return with_annotations(with_metadata(job, name=f"kubesim-{name}"), {"helm.sh/hook": "post-install"})
