@@ -8,18 +8,20 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol, TypedDict
 
 import numpy as np
 import pytest
+from hypothesis import HealthCheck, Phase, settings
+from hypothesis.stateful import rule, run_state_machine_as_test
 
 import kubesim
-from kubesim import Allocator, BatchQueue, Cluster, Quorum, SchedulingEngine, whatif
+from kubesim import Allocator, BatchQueue, Cluster, Quorum, SchedulingEngine, SteppedReplay, whatif
 from kubesim.kubelet.models.default import DefaultModel
 from kubesim.quorum import Recorder
 from kubesim.scheduler import ScalarPlugin
-from kubesim.testing import builders, explore, explore_quorum
+from kubesim.testing import ClusterMachine, QuorumMachine, builders, explore, explore_quorum
 
 if TYPE_CHECKING:
     from typing import Any as Unknown
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore", "ignore:.*does nothing")]
 JOBS = [{"arrival": number, "duration": 60, "cpu": 1} for number in range(4)]
 LONG_THEN_SHORT = [{"arrival": 0, "duration": 100, "cpu": 8}, {"arrival": 9, "duration": 9, "cpu": 8}]
 CALLS = []
@@ -129,8 +131,8 @@ def record(recorder):
 
 
 def call_webhook(respond):
-    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
-    hook = {"name": "typed.example.com", "clientConfig": {"url": "https://typed/"}, "rules": [rule]}
+    pods = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
+    hook = {"name": "typed.example.com", "clientConfig": {"url": "https://typed/"}, "rules": [pods]}
     hook |= {"sideEffects": "None", "admissionReviewVersions": ["v1"]}
     configuration = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "webhooks": [hook]}
     cluster = Cluster(nodes=1)
@@ -155,9 +157,70 @@ def compare_metric(metric):
     assert comparison.runs["one"] == [1] * 4
 
 
-def branch(typed):
-    assert with_pod().branch(typed(always))
-    assert with_pod().branches([typed(always)]) == [True]
+def branch(simulation, typed):
+    assert simulation.branch(typed(always), progress=typed(nothing))
+    assert simulation.branches([typed(always)]) == [True]
+
+
+def step_through(**options):
+    stepped = SteppedReplay(JOBS, 2, **options)
+    decision = stepped.reset()
+    while decision is not None:
+        decision = stepped.step()
+    assert stepped.results().jobs["outcome"] == ["finished"] * len(JOBS)
+
+
+def add_operator(typed):
+    kopf = pytest.importorskip("kopf")
+
+    def handlers() -> Unknown:
+        @kopf.on.create("pods")
+        def on_create(name: Unknown, **_: Unknown) -> Unknown:
+            code()
+            names.append(name)
+
+    code = typed(nothing)
+    names = []
+    on_cluster(lambda cluster: cluster.add_operator(typed(handlers)))
+    assert names == ["web"]
+
+
+def run_machine(base, start, code):
+    class Typed(base):
+        unused: Unknown
+        fault_kinds = ()
+
+        def setup(self) -> Unknown:
+            start(self)
+
+        @rule()
+        def act(self) -> Unknown:
+            code()
+
+        def check_converged(self) -> Unknown:
+            super().check_converged()
+            code()
+
+    quick = settings(max_examples=2, stateful_step_count=3, deadline=None, derandomize=True, phases=[Phase.generate])
+    run_state_machine_as_test(Typed, settings=settings(quick, suppress_health_check=list(HealthCheck)))
+
+
+def set_demand(cluster, demand):
+    cluster.apply(builders.deployment("shop"))
+    cluster.set_demand("Deployment", "shop", cpu=demand)
+    cluster.run_for("1m")
+
+
+def execute(cluster, respond):
+    kubernetes = pytest.importorskip("kubernetes")
+
+    def ping():
+        with kubernetes.client.ApiClient() as connection:
+            call = kubernetes.client.CoreV1Api(connection).connect_get_namespaced_pod_exec
+            return kubernetes.stream.stream(call, "web", "default", command=["ping"], stdout=True)
+
+    cluster.on_exec("ping", respond)
+    assert cluster.run_until_converged().spawn(ping).join("1m") == "pong"
 
 
 def sweep(typed):
@@ -181,7 +244,19 @@ USES = {
     "every": lambda typed: on_cluster(lambda cluster: cluster.every("1s", typed(nothing))),
     "run_until": lambda typed: on_cluster(lambda cluster: cluster.run_until(typed(always))),
     "spawn": lambda typed: on_cluster(lambda cluster: cluster.spawn(typed(nothing))),
-    "branch": branch,
+    "watch": lambda typed: on_cluster(lambda cluster: cluster.watch("Pod", typed(nothing))),
+    "set_demand": lambda typed: on_cluster(lambda cluster: set_demand(cluster, typed(lambda seconds: 1))),
+    "on_exec": lambda typed: on_cluster(lambda cluster: execute(cluster, typed(lambda call: "pong"))),
+    "add_operator": add_operator,
+    "ClusterMachine": lambda typed: run_machine(ClusterMachine, lambda self: with_controller(typed(nothing))(self.cluster), typed(nothing)),
+    "QuorumMachine": lambda typed: run_machine(QuorumMachine, lambda self: self.quorum.spawn(typed(put), self.quorum), typed(nothing)),
+    "branch": lambda typed: branch(with_pod(), typed),
+    "Quorum.branch": lambda typed: branch(Quorum(members=1), typed),
+    "SteppedReplay.branch": lambda typed: branch(SteppedReplay(JOBS, 2), typed),
+    "SteppedReplay with a score": lambda typed: step_through(score=typed(best_fit)),
+    "SteppedReplay with a plugin": lambda typed: step_through(scheduler_plugins=[plugin_calling(typed(nothing))]),
+    "SteppedReplay with a queue": lambda typed: step_through(queue=BatchQueue(rank=typed(lambda jobs, now: jobs.arrival))),
+    "SteppedReplay with a speed": lambda typed: step_through(speed=typed(lambda *arguments: 1)),
     "add_controller": lambda typed: on_cluster(with_controller(typed(nothing))),
     "add_controller with a class": lambda typed: on_cluster(with_controller(class_calling(typed(nothing)))),
     "watches": lambda typed: on_cluster(with_controller(nothing, watches={"Pod": typed(lambda *arguments: [])})),
@@ -214,7 +289,7 @@ USES = {
 def test_typed_code_is_called(use, typed):
     CALLS.clear()
     USES[use](typed)
-    assert CALLS or use in ("branch", "metrics", "sweep")  # these call a copy, and check its result
+    assert CALLS or use.endswith(("branch", "metrics", "sweep"))  # these call a copy, and check its result
 
 
 @dataclass(frozen=True, slots=True)
