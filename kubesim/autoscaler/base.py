@@ -89,7 +89,7 @@ class Autoscaler(AutoscalerBase, ABC):
         self.start_ns = self.kernel.now_ns
         self._checked_daemons_version = -1  # the version of the DaemonSets that ``warn_of_unusable_pools`` last checked the pools against
         self._has_warned_too_large = self._has_warned_flapping = False
-        self._has_slices = self._are_template_slices_stale = False
+        self._are_template_slices_stale = False
         self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
 
@@ -168,7 +168,7 @@ class Autoscaler(AutoscalerBase, ABC):
         if is_new:
             self.fleet.adopt(node, self.cloud.offering_of(obj))
             self.view.columns.group_N[node.row] = self.group_of(node)
-            self._are_template_slices_stale = self._has_slices
+            self._are_template_slices_stale = self.view.has_slices
             self.history.restart()  # the cluster was changed from outside, so restart the detection of endless scaling loops
         else:
             try:
@@ -202,7 +202,7 @@ class Autoscaler(AutoscalerBase, ABC):
         elif old is not None:
             self.view.remove_object(resource, old)
         if resource == SLICES:
-            self._has_slices = self._are_template_slices_stale = True
+            self._are_template_slices_stale = True
         self.changed()
 
     def update_template_slices(self) -> None:

@@ -73,5 +73,5 @@ def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
     """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods."""
     free_by_offering = (view.daemons.free_resources_on(offering.template) for offering in cloud.offerings)
     # ``pod.facts`` is the parsed spec, and ``requests.real`` its requests without the scheduler's non-zero defaults.
-    requests = without_keys(pod.facts.requests.real, *view.engine.objects.device_classes)
+    requests = without_keys(pod.facts.requests.real, *view.engine.filters.device_resources)
     return all(any(amount > free.get(name, 0) for name, amount in requests.items()) for free in free_by_offering)

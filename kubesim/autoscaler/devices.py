@@ -1,69 +1,26 @@
 """The devices of Dynamic Resource Allocation in an autoscaler's copy of the cluster. Only a cluster with devices imports this module.
 
-Upstream: cluster-autoscaler/simulator/{clustersnapshot/predicate,dynamicresources}.
+Upstream: cluster-autoscaler/simulator/dynamicresources.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from functools import partial
 
 from kubesim.api import quantity
-from kubesim.api.device_claims import claim_names, current_slices, pool_id, without_consumer
-from kubesim.api.meta import with_field
+from kubesim.api.device_claims import current_slices, pool_id
 from kubesim.api.node_template import typical_slices
 from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.records import READY
 from kubesim.autoscaler.view import View
-from kubesim.scheduler import PodInfo, SchedulingEngine
 from kubesim.scheduler.plugins.devices import held_devices
-from kubesim.scheduler.plugins.dynamic_resources import DynamicResources
-from kubesim.scheduler.state.resource_claims import CLAIMS, consumers_of
+from kubesim.scheduler.state import consumers_of
 from kubesim.types import Object, ReadOnlyObject
-
-Undo = Callable[[], object]
-
-
-class ClaimMoves:
-    """Allocates and releases the claims of the Pods that a trial moves. Each method returns the function that reverts it."""
-
-    def __init__(self, engine: SchedulingEngine) -> None:
-        self._objects = engine.objects
-        plugins = (plugin for framework in engine.frameworks.values() for plugin in framework.filter)
-        self._plugin = next((plugin for plugin in plugins if isinstance(plugin, DynamicResources)), None)
-
-    def allocate(self, pod: PodInfo, row: int) -> Undo:
-        """Give a Pod's claims devices of a row, and reserve the claims for the Pod."""
-        allocated = []
-        if self._plugin is not None and self._plugin.reserve(pod, row) is None:
-            allocated = self._claims_of(pod)
-            self._plugin.unreserve(pod, row)  # the plugin keeps one reservation for each Pod, but a trial may move a Pod twice
-        before = self._claims_of(pod)
-        consumer = {"resource": "pods", "name": pod.name, "uid": pod.uid}
-        after = [with_field(each, ("status", "reservedFor"), [*consumers_of(each), consumer]) for each in allocated]
-        return self._replace(before, after or before)
-
-    def release(self, pod: PodInfo) -> Undo:
-        """End a Pod's reservations. A claim without another consumer loses its devices, and that for extended resources goes."""
-        return self._replace(self._claims_of(pod), [without_consumer(claim, pod.uid) for claim in self._named_claims(pod)])
-
-    def _claims_of(self, pod: PodInfo) -> list[Object]:
-        return self._named_claims(pod) + self._objects.extended_resource_claims(pod.uid)
-
-    def _named_claims(self, pod: PodInfo) -> list[Object]:
-        return list(filter(None, (self._objects.get(CLAIMS, f"{pod.namespace}/{name}") for name in claim_names(pod.obj))))
-
-    def _replace(self, before: Sequence[Object], after: Sequence[Object]) -> Undo:
-        for claim in before:
-            self._objects.remove(CLAIMS, claim)
-        for claim in after:
-            self._objects.set(CLAIMS, claim)
-        return partial(self._replace, after, before)
 
 
 def _slices_by_node(view: View) -> dict[str, list[Object]]:
     by_node = defaultdict(list)
-    for each in view.engine.objects.all("resourceslices"):
+    for each in view.engine.filters.stored("resourceslices"):
         by_node[each["spec"].get("nodeName")].append(each["spec"])
     return by_node
 
@@ -81,7 +38,7 @@ def copy_slices_to_templates(view: View, cloud: Cloud) -> None:
 
 def device_utilizations(view: View) -> dict[int, float]:
     """Return, by the row of each node that has ResourceSlices, the utilization of its fullest pool of devices."""
-    held = {device for claim in view.engine.objects.all(CLAIMS) if consumers_of(claim) for device in held_devices(claim)}
+    held = {device for claim in view.engine.filters.stored("resourceclaims") if consumers_of(claim) for device in held_devices(claim)}
     shares: dict[int, float] = {}
     for name, specs in _slices_by_node(view).items():
         if name in view.nodes:

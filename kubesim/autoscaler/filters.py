@@ -8,16 +8,13 @@ required term.
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim._core.autoscaler.gpu_fit import GpuFitChecker
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler import Diagnosis, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.runtime import NodeVerdicts
 from kubesim.scheduler.state import DEVICES
-
-if TYPE_CHECKING:
-    from kubesim.autoscaler.devices import ClaimMoves
 
 
 class Filters:
@@ -28,12 +25,13 @@ class Filters:
     Attributes:
         checks_all_resources: Whether every profile checks all resource requests.
         allows_plain_pods: Whether the scheduler's configuration lets any Pod be plain. A custom filter, for example, does not.
+        claim_moves: Returns what moves the devices of a Pod along with it.
         gpu_checker: Checks whether a Pod's GPU share fits on a node. None unless all profiles share GPUs and have no custom filter.
     """
 
     def __init__(self, engine: SchedulingEngine, version: Callable[[], int]) -> None:
         self._queries, self._table, self._version = engine.filters, engine.node_table(), version
-        self._engine = engine
+        self.claim_moves = engine.filters.claim_moves
         self._feasible_cache: dict[Hashable, Any] = {}
         self._cache_version: object = None
         self.checks_all_resources = engine.filters.checks_all_resources
@@ -42,13 +40,6 @@ class Filters:
         has_standard_filters = profiles_agree_on_gpus and not engine.filters.has_custom_filter
         self.allows_plain_pods = self.checks_all_resources and has_standard_filters
         self.gpu_checker = GpuFitChecker(self._table) if all(shares_gpus) and has_standard_filters else None
-
-    @property
-    def claim_moves(self) -> "ClaimMoves":
-        """What moves the devices of a Pod along with it."""
-        from kubesim.autoscaler.devices import ClaimMoves
-
-        return ClaimMoves(self._engine)
 
     def node_rule_verdicts(self, pod: Pod) -> NodeVerdicts | None:
         """Return the up-to-date mask of a plain Pod. Return None for any other Pod, or if another Pod's anti-affinity selects it."""

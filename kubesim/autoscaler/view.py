@@ -14,7 +14,7 @@ from kubesim._core.autoscaler.pod_tracking import ViewBase
 from kubesim._core.autoscaler.search import Search, search_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
-from kubesim.api.device_claims import CLASSES
+from kubesim.api.device_claims import CLASSES, SLICES
 from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resource_metrics import METRICS_KINDS, NODE_METRICS
@@ -84,6 +84,7 @@ class View(ViewBase):
         self.rows = self.columns.rows  # ``rows(*phases)`` lists the rows in those phases
         self.filters = Filters(self.engine, lambda: self.version)  # runs the scheduler's filter plugins
         self.daemons = Daemons(self.make_pod)  # predicts the DaemonSet and static Pods of a new node
+        self.has_slices = self._has_device_classes = False  # whether the cluster has ever had a ResourceSlice, or a DeviceClass
         self.at: dict[int, Node] = {}
         self.budgets: dict[str, Object] = {}
         self._budget_index: SelectorIndex[str] = SelectorIndex()
@@ -169,7 +170,7 @@ class View(ViewBase):
 
     def _classify_pod(self, pod: Pod) -> None:
         """Classify a Pod that is being added. The base class calls this."""
-        if self.engine.objects.device_classes and self.engine.note_devices(pod.info):
+        if self._has_device_classes and self.engine.note_devices(pod.info):
             pod.mask = None  # its spec does not show that it needs all filters
         if pod.is_daemon:
             self.daemons.observe_pod(pod)
@@ -197,7 +198,9 @@ class View(ViewBase):
             self._budget_index.set(key_of(obj), selectors.from_object(obj["spec"].get("selector")), [namespace_of(obj)])
         if resource not in (DAEMON_SETS, BUDGETS) or resource in self.plugin_resources:
             self.engine.set_object(self._watched[resource], obj)
+        self.has_slices |= resource == SLICES
         if resource == CLASSES:
+            self._has_device_classes = True
             for pod in self.pods.values():
                 self._classify_pod(pod)
 

@@ -11,7 +11,7 @@ from kubesim.api.device_claims import CLAIMS, CLASS_RESOURCE_PREFIX, CLASSES, SL
 from kubesim.api.meta import name_of, phase_of, uid_of
 from kubesim.api.resources import node_amounts
 from kubesim.observe.pod_outcome import FINISHED
-from kubesim.scheduler.state.resource_claims import consumers_of
+from kubesim.scheduler.state import consumers_of
 from kubesim.types import Object
 
 

@@ -7,7 +7,7 @@ from kubesim._core.observe.pod_history import PodRecord
 from kubesim.api.device_claims import CLAIMS, CLASSES, SLICES
 from kubesim.api.meta import name_of
 from kubesim.scheduler.plugins.devices import held_devices
-from kubesim.scheduler.state.resource_claims import consumers_of
+from kubesim.scheduler.state import consumers_of
 from kubesim.types import Object
 
 

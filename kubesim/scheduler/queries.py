@@ -1,6 +1,6 @@
 """What other packages may ask about an engine's profiles and filters, as ``engine.filters``. Nothing here changes the engine."""
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -24,10 +24,11 @@ from kubesim.scheduler.state import (
     as_incoming_term,
     required_incoming_terms,
 )
-from kubesim.types import Labels, ReadOnlyObject
+from kubesim.types import Labels, Object, ReadOnlyObject
 
 if TYPE_CHECKING:
     from kubesim.scheduler.pending import PodSources
+    from kubesim.scheduler.plugins.devices.moves import ClaimMoves
 
 # If a plugin of a profile has one of these arguments, comparing all resource requests may not give the filters' result.
 NON_DEFAULT_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
@@ -164,6 +165,22 @@ class FilterQueries:
             return False
         selecting = index.terms_selecting(pod.namespace, pod.labels, self._objects.namespace_labels(pod.namespace))
         return any(counts.size and counts.term.kind == REQUIRED_ANTI_AFFINITY for counts in selecting)
+
+    @property
+    def device_resources(self) -> Mapping[str, str]:
+        """The extended resources that devices can serve, each with the name of its DeviceClass."""
+        return self._objects.device_classes
+
+    def claim_moves(self) -> "ClaimMoves":
+        """Return what moves the devices of a Pod along with it."""
+        from kubesim.scheduler.plugins.devices.moves import ClaimMoves
+
+        plugins = (plugin for framework in self._frameworks.values() for plugin in framework.filter)
+        return ClaimMoves(self._objects, next((plugin for plugin in plugins if plugin.name == "DynamicResources"), None))
+
+    def stored(self, resource: str) -> Iterator[Object]:
+        """Return the objects of a resource that the filters read, such as "resourceslices"."""
+        return self._objects.all(resource)
 
     def namespace_labels(self, namespace: str) -> Labels:
         """Return the labels that namespace selectors see."""

@@ -14,8 +14,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.observe.waits.pods import without_preemption
 from kubesim.scheduler import PodInfo, SchedulingEngine, Trial, as_pending
 from kubesim.scheduler.pending import PendingCause, PodSources
-from kubesim.scheduler.state import DEVICES
-from kubesim.scheduler.state.resource_claims import is_reserved_for
+from kubesim.scheduler.state import DEVICES, is_reserved_for
 from kubesim.types import Object
 from kubesim.whatif.pods import is_movable
 

@@ -104,7 +104,7 @@ def add_pod(table, filters, pod, row):
     table.add_pod(info, table.names[row])
     undo = partial(table.remove_pod, info)
     if info.facts.features & DEVICES and pod.is_movable:
-        return partial(undo_both, filters.claim_moves.allocate(info, row), undo)
+        return partial(undo_both, filters.claim_moves().allocate(info, row), undo)
     return undo
 
 
@@ -114,7 +114,7 @@ def remove_pod(table, filters, pod, row):
     table.remove_pod(info)
     undo = partial(table.add_pod, info, table.names[row])
     if info.facts.features & DEVICES:
-        return partial(undo_both, filters.claim_moves.release(info), undo)
+        return partial(undo_both, filters.claim_moves().release(info), undo)
     return undo
 
 

@@ -35,15 +35,14 @@ def utilization(view: View, options: CaOptions) -> Utilization:
     table = view.table
     used_NR, allocatable_NR = table.used_NR, table.allocatable_NR
     ignored = list(_ignored_pods(view, options))
-    has_slices = view.engine.objects.version("resourceslices") > 0
-    if ignored or has_slices:
+    if ignored or view.has_slices:
         used_NR, allocatable_NR = used_NR.copy(), allocatable_NR.copy()
     for row, pod, reduces_allocatable in ignored:
         for column, amount in pod.demand.items():
             used_NR[row, column] -= amount
             if reduces_allocatable:
                 allocatable_NR[row, column] -= amount
-    if has_slices:
+    if view.has_slices:
         from kubesim.autoscaler.devices import device_utilizations
 
         for row, share in device_utilizations(view).items():  # it takes the place of the first two columns, cpu and memory

@@ -24,7 +24,7 @@ from kubesim.scheduler.plugins.devices import (
     pool_conflict,
     with_rule_taints,
 )
-from kubesim.scheduler.state.extended_resources import classes_by_resource
+from kubesim.scheduler.state import classes_by_resource
 from kubesim.types import Object, ReadOnlyObject
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."

@@ -11,7 +11,7 @@ from kubesim.scheduler.state.affinity_terms import (
 )
 from kubesim.scheduler.state.arrays import Bools, Floats, Ids, Ints, RowsOrAll, grown
 from kubesim.scheduler.state.domains import DomainCache, eligible_N, with_keys_N
-from kubesim.scheduler.state.extended_resources import new_claim, pod_uid_of, requests_and_mappings
+from kubesim.scheduler.state.extended_resources import classes_by_resource, new_claim, pod_uid_of, requests_and_mappings
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.ignored_fields import IgnoredFields
 from kubesim.scheduler.state.node_columns import LabelColumn, addresses_overlap
@@ -62,6 +62,7 @@ from kubesim.scheduler.state.pod_facts import (
 )
 from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodQuery, PodSelector, Requirements, namespace_set
 from kubesim.scheduler.state.requests import PodRequests, requests_of
+from kubesim.scheduler.state.resource_claims import consumers_of, is_reserved_for
 from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, usage_of_row, usage_of_rows, weighted_resources
 from kubesim.scheduler.state.spread_constraints import (
     HARD,
@@ -155,18 +156,21 @@ __all__ = [
     "as_incoming_term",
     "as_int64",
     "claims_key",
+    "classes_by_resource",
     "columns_for",
     "compile_constraints",
     "compile_labels",
     "compile_term",
     "compile_terms",
     "constraint_requirements",
+    "consumers_of",
     "default_constraints",
     "default_selector",
     "eligible_N",
     "first_untolerated",
     "grown",
     "host_ports",
+    "is_reserved_for",
     "is_resource_name",
     "is_terminal",
     "key_of",
