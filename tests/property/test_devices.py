@@ -12,7 +12,7 @@ import pytest
 from tests.property.scheduler.device_scenes import THEMES, DeviceScene
 from tests.property.seeded import for_seeds
 
-SEED_COUNT = 6  # of each theme
+SEED_COUNT = 9  # of each theme
 
 
 @pytest.mark.parametrize("theme", THEMES)

@@ -11,7 +11,7 @@ import pytest
 from tests.property.scheduler.volume_scenes import THEMES, VolumeScene
 from tests.property.seeded import for_seeds
 
-SEED_COUNT = 7  # of each theme
+SEED_COUNT = 12  # of each theme
 
 
 @pytest.mark.parametrize("theme", THEMES)

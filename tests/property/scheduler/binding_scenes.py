@@ -33,8 +33,7 @@ THEMES = {
 STEP_COUNT = 16
 PAUSES = ("5ms", "1s", "3s", "11s")
 NODE_NAMES = ("n0", "n1", "n2")
-NAMESPACES = ("default", "other")
-GROUP_NAMES = ("job-0", "job-1")
+GROUP_KEYS = (("default", "job-0"), ("other", "job-0"), ("default", "job-1"))
 POD_NAMES = [f"pod-{number}" for number in range(12)]
 DEVICE_CLAIM_NAMES = ("gpu-0", "gpu-1", "gpu-2")
 TOO_LARGE = "99"  # CPUs
@@ -51,7 +50,7 @@ class BindingScene:
         self.volumes = VolumeInputs(
             rng, NODE_NAMES, focus=["Immediate", *rng.sample(["limits", "named claim", "ReadWriteOncePod", "capacity"], 2)]
         )
-        self.devices = DeviceInputs(rng, focus=rng.sample(["shared claim", "extended", "remote pool", "shared", "counters"], 2))
+        self.devices = DeviceInputs(rng, focus=["shared claim", *rng.sample(["extended", "remote pool", "shared", "counters"], 1)])
         options = WITH_GANGS if "groups" in self.themes else {"kubernetes_version": rng.choice(["1.36", "1.37"])}
         self.has_taint_rules = options["kubernetes_version"] == "1.37"
         nodes = [node(name, labels={ZONE: ZONES[index % 2]}) for index, name in enumerate(NODE_NAMES)]
@@ -192,7 +191,7 @@ class BindingScene:
     # ---- groups --------------------------------------------------------------------------------------------------------------
 
     def add_groups(self):
-        for key in self.rng.sample([(namespace, name) for namespace in NAMESPACES for name in GROUP_NAMES], 3):
+        for key in GROUP_KEYS:
             self.replace_group(key)
 
     def _group_key(self):
@@ -205,7 +204,7 @@ class BindingScene:
     def replace_group(self, key=None):
         namespace, name = key = key or self._group_key()
         spec = self.member_specs.setdefault(key, self.pod_spec(namespace) | {"schedulingGroup": {"podGroupName": name}})
-        policy = {"basic": {}} if self.draws.has("basic", 4) else {"gang": {"minCount": self.rng.randint(2, 3)}}
+        policy = {"basic": {}} if self.draws.has("basic", 4) else {"gang": {"minCount": self.rng.choice([2, 2, 3, 4])}}
         mode = self.draws.has("disruptionMode") and {"all": {}}
         self.replace(self._group(key, schedulingPolicy=policy, disruptionMode=mode, priorityClassName=spec.get("priorityClassName")))
 

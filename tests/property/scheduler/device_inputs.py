@@ -55,8 +55,8 @@ class DeviceInputs(FieldDraws):
         """Return a device without its name and place."""
         rng = self.rng
         attributes = {name: rng.choice(values) for name, values in ATTRIBUTES.items() if not self.has("no attribute", 3)}
-        if "numa" in attributes and self.has("qualified name"):
-            attributes[f"{GPU}/numa"] = attributes.pop("numa")
+        if self.has("qualified name"):
+            attributes = {name if "/" in name else f"{GPU}/{name}": value for name, value in attributes.items()}
         memory = {"value": rng.choice(["4Gi", "8Gi"]), "requestPolicy": self.has("requestPolicy") and rng.choice(POLICIES)}
         capacity = {"memory": present(memory), "lanes": self.has("lanes") and {"value": rng.choice(["2", "4"])}}
         sets = rng.sample(["left", "right"], rng.choice([1, 1, 2]))
@@ -84,16 +84,18 @@ class DeviceInputs(FieldDraws):
         rng = self.rng
         if self.layouts and rng.random() < 0.8:
             devices = rng.choice(self.layouts)
-            if rng.random() < 0.5:
+            if rng.random() < 0.4:
                 devices = self.with_one_changed(devices, self.changed_device)
         else:
             first = self.device()
-            devices = [rng.choice([first, self.changed_device(first), self.device()]) for _ in range(rng.randint(2, 5))]
+            others = [self.device() for _ in range(rng.randint(3, 5))]
+            siblings = [present(first | {"attributes": each.get("attributes")}) for each in others]
+            devices = [rng.choice([first, self.near_miss(first, each), each, sibling]) for each, sibling in zip(others, siblings)]
         self.layouts.append(devices)
         return devices
 
     def counter_sets(self):
-        cores = self.rng.choice([2, 3, 6]) if self.has("other totals") else 4
+        cores = self.rng.choice([1, 2, 3, 6]) if self.has("other totals") else 4
         return [{"name": "left", "counters": counters(cores=cores, ram=2)}, {"name": "right", "counters": counters(cores=3, ram=1)}]
 
     def place(self, node_names):

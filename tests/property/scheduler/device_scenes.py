@@ -22,6 +22,7 @@ THEMES = {
     "constraints": ["count", "requests", "matchAttribute", "distinctAttribute"],
     "alternatives": ["firstAvailable", "requests", "config", "class config", "count", "two claims"],
     "all": ["All", "adminAccess", "flaw", "split", "two claims"],
+    "admin": ["adminAccess", "requests", "two claims", "count"],
     "counters": ["counters", "other totals", "count", "split"],
     "shares": ["shared", "requestPolicy", "lanes", "requests"],
     "shared partitions": ["shared", "counters", "adminAccess", "two claims"],
@@ -29,6 +30,7 @@ THEMES = {
     "remote": ["remote pool", "bindsToNode", "bindingConditions", "shared claim", "counters"],
     "extended": ["extended", "device plugin", "initContainers", "containers", "class selectors"],
 }
+FREQUENT_CHANGES = {"selectors": {"change_class": 5}, "extended": {"change_class": 3}, "taints": {"change_rule": 6}}
 WEIGHT = 2  # of the score of DynamicResources
 SHARED_CLAIMS = ("shared-0", "shared-1")
 
@@ -44,7 +46,7 @@ def extended_claim_name(pod):
 
 class DeviceScene(EngineScene):
     def __init__(self, seed, theme):
-        super().__init__(seed, CHANGES)
+        super().__init__(seed, CHANGES | FREQUENT_CHANGES.get(theme, {}))
         self.inputs = DeviceInputs(self.rng, THEMES[theme])
         self.pools = {}  # by name
         self.earlier_pools = []

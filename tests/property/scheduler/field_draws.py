@@ -7,7 +7,8 @@ look alike, and only near misses show whether it tells them apart.
 
 from collections import defaultdict
 
-CHANCES = (0, 0, 0, 0.25, 0.7)
+SHARES = (0.1, 0.1, 0.7)  # of the fields that a case has beside its focus. With many, few Pods fit anywhere
+CHANCES = (0.25, 0.7)
 FOCUS_CHANCE = 0.7
 
 
@@ -20,7 +21,8 @@ class FieldDraws:
 
     def __init__(self, rng, focus=()):
         self.rng = rng
-        self.chances = defaultdict(lambda: rng.choice(CHANCES), dict.fromkeys(focus, FOCUS_CHANCE))
+        share = rng.choice(SHARES)
+        self.chances = defaultdict(lambda: rng.choice(CHANCES) * (rng.random() < share), dict.fromkeys(focus, FOCUS_CHANCE))
 
     def has(self, field, rarity=1):
         """Draw whether an object has a field. One that keeps most Pods out needs a higher ``rarity``."""

@@ -11,7 +11,6 @@ CLASS_NAMES = ("fast", "slow")
 CLAIM_NAMES = ("data-0", "data-1", "data-2")
 VOLUME_COUNT = 7
 ZONES = ("z0", "z1")
-DISK_KINDS = ("gcePersistentDisk", "awsElasticBlockStore", "iscsi", "rbd")
 REGION = STABLE + "region"
 
 
@@ -28,7 +27,6 @@ class VolumeInputs(FieldDraws):
 
     def __init__(self, rng, node_names, focus=()):
         super().__init__(rng, focus)
-        self.disk_kinds = rng.sample(DISK_KINDS, 2)  # only two, so that the disks meet
         self.node_names = node_names
         self.earlier_claims = []
 
@@ -112,7 +110,7 @@ class VolumeInputs(FieldDraws):
         selector = rng.choice([{"matchLabels": {"tier": "a"}}, {"matchExpressions": [one_of("tier", "a", operator="NotIn")]}])
         spec = self._shared_fields() | {
             "accessModes": [self._access_mode()],
-            "resources": {"requests": {"storage": f"{rng.choice([1, 2, 2, 3, 5])}Gi"}},
+            "resources": {"requests": {"storage": f"{rng.choice([1, 2, 2, 3, 5, 6])}Gi"}},
             "selector": self.has("selector", 1.5) and selector,
         }
         return present(spec)
@@ -128,24 +126,24 @@ class VolumeInputs(FieldDraws):
     def claim(self, name, spec=None, **metadata):
         return self._with_beta_class("PersistentVolumeClaim", name, {"namespace": "default", **metadata}, dict(spec or self.claim_spec()))
 
-    def disk(self):
+    def disks(self):
         rng = self.rng
         sources = {
             "gcePersistentDisk": {"pdName": rng.choice("ab")},
             "awsElasticBlockStore": {"volumeID": rng.choice(["vol-0", "vol-1", "aws://z0/vol-1"])},
             "iscsi": {"iqn": f"iqn.2001-04.com.example:{rng.choice('ab')}", "targetPortal": "iscsi.example.com", "lun": rng.randrange(2)},
-            "rbd": {"pool": rng.choice("aaaab"), "image": rng.choice("aaaab"), "monitors": rng.choice([["a"], ["a", "b"], ["b"]])},
+            "rbd": {"pool": rng.choice("aaaaaaab"), "image": rng.choice("aaaaaaab"), "monitors": rng.choice([["a"], ["a", "b"], ["b"]])},
         }
-        kind = rng.choice(self.disk_kinds)
-        return {kind: sources[kind] | {"readOnly": rng.random() < 0.5}}
+        return [{kind: sources[kind] | {"readOnly": rng.random() < 0.5}} for kind in rng.sample(list(sources), rng.randint(1, 2))]
 
     def pod_volumes(self):
         rng = self.rng
         names = rng.sample(CLAIM_NAMES, rng.choice([1, 1, 2])) if self.has("named claim") else []
         sources = [{"persistentVolumeClaim": {"claimName": name}} for name in names]
-        sources += self.one_or_two(self.disk) if self.has("inline disk") else []
+        sources += self.disks() if self.has("inline disk") else []
         if not sources or rng.random() < 0.4:
-            specs = [self.claim_spec() for _ in range(1 + self.has("two claims"))]
+            specs = [self.claim_spec()]
+            specs += [rng.choice([specs[0], self.claim_spec()])] if self.has("two claims") else []
             sources += [{"ephemeral": {"volumeClaimTemplate": {"spec": spec}}} for spec in specs]
         rng.shuffle(sources)
         return [{"name": f"v{index}", **each} for index, each in enumerate(sources)]

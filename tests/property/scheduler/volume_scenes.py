@@ -9,14 +9,14 @@ from tests.scheduler.builders import node
 
 CHANGES = {
     "change_volume": 1, "change_claim": 1, "bind_claim": 1, "change_class": 1, "change_limits": 0.5, "change_capacity": 0.5,
-    "change_driver": 0.5, "detach": 0.5,
+    "change_driver": 0.5, "detach": 0.5, "leave_attachment": 0.5,
 }  # fmt: skip
 # The fields that are common in each theme, and the changes that are.
 THEMES = {
     "matching": (["static", "nodeAffinity", "selector", "ReadWriteMany", "two claims"], ["change_volume"]),
     "reserved": (["static", "named claim", "claimRef", "volumeMode", "attributes class", "beta class"], ["change_volume", "change_claim"]),
     "provisioning": (["capacity", "maximumVolumeSize", "allowedTopologies", "few volumes"], ["change_capacity", "change_class"]),
-    "limits": (["limits", "named claim", "bound claim"], ["change_limits", "end_pod"]),
+    "limits": (["limits", "named claim", "bound claim"], ["change_limits", "end_pod", "leave_attachment"]),
     "zones": (["named claim", "bound claim", "zone label", "beta labels", "no zone", "nodeAffinity"], ["change_node", "change_claim"]),
     "conflicts": (["inline disk", "named claim", "bound claim", "ReadWriteOncePod"], ["end_pod"]),
 }
@@ -119,6 +119,13 @@ class VolumeScene(EngineScene):
     def change_driver(self):
         self.set_or_remove("csidrivers", manifest(STORAGE, "CSIDriver", DRIVER, spec={"storageCapacity": self.inputs.has("capacity")}))
 
+    def attach(self, node_name, volume_name):
+        spec = {"attacher": DRIVER, "nodeName": node_name, "source": {"persistentVolumeName": volume_name}}
+        self.set("volumeattachments", manifest(STORAGE, "VolumeAttachment", f"{node_name}-{volume_name}", spec=spec))
+
+    def leave_attachment(self):
+        self.attach(self.rng.choice(self.node_names), f"volume-{self.rng.randrange(VOLUME_COUNT)}")
+
     def detach(self):
         if attachments := self.stored["volumeattachments"]:
             self.remove("volumeattachments", self.rng.choice(list(attachments)))
@@ -146,9 +153,7 @@ class VolumeScene(EngineScene):
             if not plain.is_bound(claim):
                 meant = [each for each in self.stored[VOLUMES].values() if plain.is_meant_for(each, claim) and plain.can_hold(each, claim)]
                 self.bind(claim, meant[0] if meant else self.inputs.volume(VOLUME_COUNT + self.number + len(self.stored[VOLUMES])))
-            volume_name = self.stored[CLAIMS][name]["spec"]["volumeName"]
-            spec = {"attacher": DRIVER, "nodeName": node_name, "source": {"persistentVolumeName": volume_name}}
-            self.set("volumeattachments", manifest(STORAGE, "VolumeAttachment", f"{node_name}-{volume_name}", spec=spec))
+            self.attach(node_name, self.stored[CLAIMS][name]["spec"]["volumeName"])
 
     def release(self, pod):
         """Detach the volumes of a Pod that has ended, unless the controller is late."""
