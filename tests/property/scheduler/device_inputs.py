@@ -48,6 +48,7 @@ class DeviceInputs(FieldDraws):
         self.layouts = []  # the lists of devices so far
         self.claim_specs = []
         self.uuid_count = 0
+        self.split = rng.randint(1, 2) * self.has("split")  # how many of a pool's devices are in a second slice
 
     # ---- devices -------------------------------------------------------------------------------------------------------------
 
@@ -79,18 +80,23 @@ class DeviceInputs(FieldDraws):
     def changed_device(self, device):
         return self.near_miss(device, self.device())
 
+    def with_other_attributes(self, device):
+        return present(device | {"attributes": self.device().get("attributes")})
+
     def layout(self):
         """Return the devices of a pool."""
         rng = self.rng
         if self.layouts and rng.random() < 0.8:
             devices = rng.choice(self.layouts)
-            if rng.random() < 0.4:
-                devices = self.with_one_changed(devices, self.changed_device)
+            match rng.randrange(4):
+                case 0:
+                    devices = self.with_one_changed(devices, self.changed_device)
+                case 1:
+                    devices = list(map(self.with_other_attributes, devices))
         else:
             first = self.device()
-            others = [self.device() for _ in range(rng.randint(3, 5))]
-            siblings = [present(first | {"attributes": each.get("attributes")}) for each in others]
-            devices = [rng.choice([first, self.near_miss(first, each), each, sibling]) for each, sibling in zip(others, siblings)]
+            changes = [dict, self.changed_device, self.with_other_attributes, lambda _: self.device()]
+            devices = [rng.choice(changes)(first) for _ in range(rng.randint(3, 5))]
         self.layouts.append(devices)
         return devices
 
@@ -122,7 +128,7 @@ class DeviceInputs(FieldDraws):
             "places": places,
             "first uuid": self.uuid_count,
             "counter sets": self.counter_sets(),
-            "split": self.rng.randrange(len(devices)) if self.has("split") else 0,
+            "split": self.split,
             "flaw": self.flaw(),
         }
 
@@ -180,7 +186,7 @@ class DeviceInputs(FieldDraws):
             "selectors": self.has("selectors") and self.selectors(),
             "tolerations": self.has("tolerations") and self.one_or_two(lambda: rng.choice(TOLERATIONS)),
             "capacity": (self.has("capacity") or self.has("shared")) and {"requests": present(wanted)},
-            "adminAccess": self.has("adminAccess", 2),
+            "adminAccess": self.has("adminAccess", 1.4),
         })  # fmt: skip
 
     def request(self):
@@ -192,7 +198,7 @@ class DeviceInputs(FieldDraws):
 
     def claim_spec(self):
         rng = self.rng
-        if self.claim_specs and rng.random() < 0.75:
+        if self.claim_specs and rng.random() < 0.6:
             requests, more = rng.choice(self.claim_specs)
             match rng.randrange(4):
                 case 0:

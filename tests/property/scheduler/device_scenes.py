@@ -1,5 +1,7 @@
 """An engine with drawn devices, whose every decision is compared with the plain allocator. test_devices.py has the property."""
 
+from contextlib import suppress
+
 from bench.shapes import ZONE
 from tests.property.scheduler import plain_allocator as plain
 from tests.property.scheduler.device_inputs import CLASS_NAMES, RESOURCE, ZONES, DeviceInputs, named, slices_of
@@ -58,6 +60,10 @@ class DeviceScene(EngineScene):
             self.set_class(name)
         for name in SHARED_CLAIMS:
             self.add_claim(name, self.inputs.claim_spec())
+
+    def run(self):
+        with suppress(plain.SearchTooLong):  # the case ends there
+            super().run()
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 

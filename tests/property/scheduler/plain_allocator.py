@@ -22,10 +22,15 @@ CLASS_RESOURCE = "deviceclass.resource.kubernetes.io/"
 RESULTS_MAX = 32
 SUB_REQUESTS_MAX = 8
 RESERVATIONS_MAX = 256
+TRIES_MAX = 5000
 
 
 class SearchError(Exception):
     """The search has failed in a way that keeps the Pod off all nodes. The message is a part of upstream's."""
+
+
+class SearchTooLong(Exception):
+    """Without shortcuts, a few searches would take minutes."""
 
 
 class Device(NamedTuple):
@@ -219,6 +224,7 @@ class Search:
     def __init__(self, objects, node, claims):
         self.node = node
         self.claims = claims
+        self.try_count = 0
         self.pools = pools_for(node, objects["resourceslices"])
         self.classes = {name_of(each): each["spec"] for each in objects["deviceclasses"]}
         self.rules = [each["spec"] for each in objects["devicetaintrules"]]
@@ -263,6 +269,9 @@ class Search:
             yield picks
             return
         for index, device in enumerate(devices[:1] if request.all_devices else devices):
+            self.try_count += 1
+            if self.try_count > TRIES_MAX:
+                raise SearchTooLong
             if pick := self.pick(picks, request, device):
                 yield from self._serve((*picks, pick), request, count - 1, devices[index + 1 :])
 
