@@ -26,6 +26,7 @@ NOT_SHRUNK = {
     "_core/client/correlator.pyx EVICTED_TOGETHER": "the same",
     "_core/kernel/fingerprint.pyx CACHED_REFCOUNT_MIN": "a count of references",
     "_core/replay/prefetch.pxd EXITS_MIN": "it concerns the processor's cache",
+    "kernel/rng.py SERIES_MAX": "a limit of the manual, beyond which Pods draw other values",
     "etcd/hashes.py CACHED_MAX": "as in etcd, it decides for which compactions a member still knows the hash",
     "etcd/simulated/machine.py FORWARDED_MAX": "the window in which a duplicate is detected",
     "cluster/programs/progress.py OBJECTS_MAX": "the window in which a write of only timestamps is detected",
