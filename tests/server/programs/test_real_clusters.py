@@ -304,6 +304,15 @@ def test_an_argument_that_names_a_real_cluster_is_refused(production):
         cluster.add_operator(["sh", "-c", f"true --server '{production.url}'"])
 
 
+def test_a_relative_argument_is_looked_up_in_the_folder_of_the_subprocess(production, home, tmp_path, monkeypatch):
+    command = ["true", "--kubeconfig", ".kube/config"]
+    with pytest.raises(AssertionError, match="which leads to a real cluster"):
+        run(lambda: subprocess.run(command, cwd=home, check=True))
+    (tmp_path / "other").mkdir()
+    monkeypatch.chdir(home)
+    assert run(lambda: subprocess.call(command, cwd=tmp_path / "other")) == 0
+
+
 def test_a_command_finds_the_simulated_cluster_at_the_default_path_and_the_users_files_beside_it(production, home):
     (home / "settings").write_text(" and the settings")
     with Cluster(nodes=1) as cluster:

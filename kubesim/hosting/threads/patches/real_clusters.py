@@ -118,8 +118,9 @@ def safe_options(runtime: Any, arguments: tuple[Any, ...], options: dict[str, An
     """Return the keyword arguments of a process's ``Popen``, with a safe ``env``. Raises RealClusterError."""
     command = arguments[0] if arguments else options.get("args", ())
     words = command if isinstance(command, list | tuple) else [command]
+    texts = [os.fsdecode(each) for each in words if isinstance(each, str | bytes | os.PathLike)]
     with _reported(runtime):
-        runtime.guard.check_arguments(os.fsdecode(each) for each in words if isinstance(each, str | bytes | os.PathLike))
+        runtime.guard.check_arguments(texts, os.fsdecode(options.get("cwd") or ""))
     given = os.environ if options.get("env") is None else options["env"]
     variables = {os.fsdecode(name): os.fsdecode(value) for name, value in given.items()}
     return options | {"env": runtime.guard.environment(variables)}
