@@ -290,16 +290,17 @@ def pod_details(cluster: Cluster, pod: Object, steps: list[Step], node: str) -> 
     """Return a Pod's state, the plugins' results for it, and its steps. ``node`` is one more node to show the results of."""
     owner = controller_of(pod)
     engine = cluster.parts.scheduler.engine
+    schedulers = [profile.scheduler_name for profile in engine.config.profiles]
     kubelets = cluster.parts.kubelets
     details = {
         **_pod(pod),
         "node": pod["spec"].get("nodeName", ""),
         "owner": f"{owner['kind']} {owner['name']}" if owner else "",
-        "waits_for": pod_waits_for(pod, cluster.objects, kubelets.config.volume_plugins, engine.frameworks, kubelets.waiting()),
+        "waits_for": pod_waits_for(pod, cluster.objects, kubelets.config.volume_plugins, schedulers, kubelets.waiting()),
         "failure": "; ".join(failure_causes(pod["status"])) if pod["status"].get("phase") == "Failed" else "",
         "steps": [step.as_dict() for step in steps],
     }
-    if (scheduler := pod["spec"]["schedulerName"]) not in engine.profile_set:
+    if (scheduler := pod["spec"]["schedulerName"]) not in schedulers:
         return details | {"error": f'There are no results, since the Pod names the scheduler "{scheduler}".'}
     try:
         explanation = explanation_of(cluster.parts, pod)
