@@ -108,10 +108,10 @@ class Pipeline:
         self._gated_fields = gated_fields(release)
         self.fields = FieldTracker(storage.now_text, track_fields)
         self.admission = AdmissionChain(plugins, storage)
-        self.dynamic = DynamicAdmission(storage, converter, self.admission)
+        self.identities = Identities(storage)
+        self.dynamic = DynamicAdmission(storage, converter, self.admission, self.identities.forget_denials)
         # By resource, the hooks that run around a commit. Those of Services allocate and release cluster IPs and node ports.
         self.extensions = {"services": ServiceExtension(storage, kernel.rng(f"{storage.name}/service"), service_cidr)}
-        self.identities = Identities(storage)
         self.event_leases = EventLeases(kernel)  # the etcd leases that make Events expire
         self.has_quotas = bool(storage.peek_all(QUOTAS))
         self.reasons: Counter[str] = Counter()  # why writes have run the pipeline
@@ -138,19 +138,21 @@ class Pipeline:
             admitted, review = yield from self._admit_dynamic(write, strategy)
         tries = 1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX  # only a generated name is retried
         for _ in range(tries):
-            incomplete = write.obj
+            incomplete, is_in_review = write.obj, False
             try:
                 self._validate(write, strategy, admitted)
                 if basis and not accepted and self.admission.is_cacheable(write):
                     request.remember(basis, admitted)
                 if review is not None:
                     review.obj, review.name = strategy.view.project(write.obj), write.name
+                    is_in_review = True
                     yield from self.dynamic.validate(review)
+                    is_in_review = False
                 if self.has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
                     yield from charge(self.storage, self.release, resource, request, write.obj, old)
-            except ApiError:
+            except ApiError as error:
                 if old is None and write.obj is not incomplete:  # it has got a uid
-                    self.identities.refuse(request, write.obj)
+                    self.identities.refuse(request, write.obj, is_denied=is_in_review and error.code < 500)
                 raise
             stored = yield from (self._replace(write, record) if old else self._insert(write))
             if stored is not None or old:

@@ -20,11 +20,11 @@ class Series:
     """Numbers the members of each *series*, such as the Pods with one ``generateName``. All apiservers of a simulation share it.
 
     Attributes:
-        seed: Decides the members' random values. Unlike the kernel's, it goes on in a loaded cluster.
+        seed: Decides the members' random values. A loaded cluster keeps it, whereas its kernel gets a new seed.
         counts: The number of members so far, by the key of their series.
-        gaps: For a series that has any, the lower numbers that no member has got after all. The next members get those.
-        used_uids: Those that a restored cluster started with, and that no new member may get.
-        temporary: For each series that ends with a Job, that Job's namespace, name and revision.
+        gaps: The numbers below a series' count that were given back, as by a refused Pod. The next members get those first.
+        used_uids: The uids of the Pods that a restored cluster started with. No new Pod may get one.
+        temporary: For each series that is forgotten once its Job is deleted, that Job's namespace, name and revision.
     """
 
     __slots__ = ("counts", "gaps", "seed", "temporary", "used_uids")

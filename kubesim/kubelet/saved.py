@@ -1,7 +1,8 @@
 """Save what the kubelets have drawn for their Pods, so that a loaded cluster goes on with the same values, also with another seed.
 
-The result has an entry for each such Pod, by its uid. ``seed`` is that of its ``Draws``. ``exits`` has a list for each container, by name:
-its restart count, the time of its exit or None, its exit code, and the text of each of the ``EXIT_FIELDS`` from which those were drawn.
+The saved form is ``{Pod's uid: {"seed": ..., "exits": {container's name: [...]}}}``. ``seed`` is that of the Pod's ``Draws``. A container's
+list has its restart count, the time of its exit or None, its exit code, and then the ``repr`` of each of its ``EXIT_FIELDS``. Those are the
+settings that decided the exit. They show after loading whether a setting has been edited since.
 """
 
 from collections.abc import Iterable
@@ -41,7 +42,8 @@ def _saved_exit(worker: PodWorker, container: Container) -> list[object]:
 def restored_exit(entry: Object, container: Container, behaviour: ContainerBehaviour) -> tuple[Exit, ContainerBehaviour] | None:
     """Return a running container's saved exit, and the behaviour that it then had; None if its Pod's ``entry`` lacks this start.
 
-    That differs from ``behaviour`` if the kubelet had not yet seen an edit. A field that differs holds only the text of its value.
+    The two behaviours differ if the kubelet had not yet seen an edit. An edited field of the old one holds only the ``repr`` of its value,
+    which is enough to see that it has changed.
     """
     saved = entry.get("exits", {}).get(container.parsed.name)
     if saved is None:

@@ -63,7 +63,7 @@ def restored_state(snapshot: Snapshot, start_ns: int, kinds: Iterable[Kind], *, 
 def restored_kernel(snapshot: Snapshot, seed: int, start_ns: int, shuffle_ties: bool) -> Kernel:
     """Return a kernel that does not draw the snapshot's uids again, even if the snapshot came from a simulation with ``seed``.
 
-    Only the uids and names of objects other than Pods depend on the snapshot's objects, so an unrelated one changes no tie or run time.
+    The snapshot's objects affect only the shared streams of uids and names, so an unrelated object changes no tie or run time.
     """
     # A saved cluster would otherwise repeat its first random failures each time that it is loaded.
     origin = f"saved/{snapshot.now_ns}" if snapshot.revision else "dump"

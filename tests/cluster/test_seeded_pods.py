@@ -113,10 +113,63 @@ def test_a_generated_name_that_is_taken_is_drawn_again():
     assert create_pod(cluster, generateName="web-")["name"] != taken
 
 
+def with_policy(expression, options=None):
+    cluster = Cluster(nodes=1, **(options or {}))
+    common = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "rule"}}
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
+    policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]}
+    cluster.apply(
+        {**common, "kind": "ValidatingAdmissionPolicy", "spec": policy},
+        {**common, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": "rule", "validationActions": ["Deny"]}},
+    )
+    cluster.run_for("5s").apply(builders.deployment("web", 6))
+    return cluster.run_for("10m")
+
+
+@pytest.mark.parametrize("field", ["name", "uid"])
+def test_a_pod_that_is_denied_for_its_name_or_uid_gets_another(field):
+    assert len(with_policy(f"!object.metadata.{field}.matches('[2-5]$')").list("Pod")) == 6
+
+
+@pytest.mark.parametrize("options", [{}, {"control_planes": 3}], ids=["local", "control-planes"])
+def test_the_pods_that_a_deleted_policy_has_denied_do_not_count(options):
+    allowed, denied = (with_policy(expression, options) for expression in ("true", "false"))
+    assert not denied.list("Pod")
+    denied.delete("ValidatingAdmissionPolicy", "rule")
+    expected, uids = ([pod["metadata"]["uid"] for pod in each.list("Pod")] for each in (allowed, denied.run_for("20m")))
+    assert uids == expected
+
+
+def cron_job(name, **job_spec):
+    spec = {"schedule": "* * * * *", "jobTemplate": {"spec": job(1)["spec"] | job_spec}}
+    return {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}
+
+
+def test_runs_whose_pods_share_a_truncated_prefix_repeat_no_uid():
+    cluster, uids = Cluster(nodes=1), set()
+    cluster.apply(cron_job("r" * 52, completionMode="Indexed"), cron_job("other"))
+    cluster.run_for("30s")
+    for _ in range(25):
+        uids |= {pod["metadata"]["uid"] for pod in cluster.run_for("1m").list("Pod")}
+    assert len(uids) == 50
+
+
+def test_the_copies_of_a_forgotten_run_repeat_no_uid():
+    cluster, uids = Cluster(nodes=1), set()
+    cluster.apply(cron_job("report"))
+    metadata = cluster.run_for("90s").list("Job")[0]["metadata"]
+    for _ in range(3):
+        [pod] = [pod for pod in cluster.list("Pod") if pod["metadata"]["labels"]["job-name"] == metadata["name"]]
+        uids.add(pod["metadata"]["uid"])
+        cluster.delete("Job", metadata["name"])
+        cluster.run_for("20m").apply({**job(1), "metadata": {key: metadata[key] for key in ("name", "annotations")}})
+        cluster.run_for("1s")
+    assert len(uids) == 3
+
+
 def test_the_runs_of_a_cron_job_are_forgotten():
     cluster = Cluster(nodes=1)
-    spec = {"schedule": "* * * * *", "jobTemplate": {"spec": job(1)["spec"]}}
-    cluster.apply({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "report"}, "spec": spec})
+    cluster.apply(cron_job("report"))
     assert len(cluster.run_for("200m").results().pods) >= 199
     assert len(cluster.kernel.series.counts) == len(cluster.kernel.series.temporary) <= 16
 
@@ -144,6 +197,15 @@ def test_a_dump_of_a_restored_dump_repeats_no_uid():
         cluster.delete("Namespace", "team")
         cluster.run_until_converged()
     assert len(uids) == 6
+
+
+def test_a_dump_of_a_restored_dump_skips_the_generated_names_that_it_has():
+    cluster = Cluster(nodes=1).run_until_converged()
+    for _ in range(2):
+        cluster = Cluster.from_snapshot([*dump_of(cluster), *cluster.list("Job")])
+        for _ in range(10):
+            cluster.parts.apiserver.call(create("jobs.batch", "default", {**job(1), "metadata": {"generateName": "run-"}}))
+    assert len(cluster.list("Job")) == 20
 
 
 def test_an_unrelated_object_in_a_dump_changes_no_pod():

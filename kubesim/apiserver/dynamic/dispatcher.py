@@ -56,10 +56,11 @@ def _allow(user: object, attributes: object) -> Decision:
 
 
 class DynamicAdmission:
-    """The dynamic admission of one server."""
+    """The dynamic admission of one server. It calls ``on_refresh`` whenever it reads its configuration again."""
 
-    def __init__(self, storage: Storage, converter: VersionConverter, admission: AdmissionChain) -> None:
+    def __init__(self, storage: Storage, converter: VersionConverter, admission: AdmissionChain, on_refresh: Callable[[], object]) -> None:
         self._admission = admission
+        self._on_refresh = on_refresh
         self.skips: Callable[[OutboundRequest], bool] = lambda call: False  # returns True for a webhook that is not to be called
         # A what-if question enforces a dump's policy bindings without storing them, and only on some requests.
         self.unstored_bindings: Sequence[Object] = ()
@@ -116,6 +117,7 @@ class DynamicAdmission:
         """Compile what is configured. O(configuration)."""
         self._is_stale = False
         self._candidates.clear()
+        self._on_refresh()
 
         def objects_of(resource: str) -> list[Object]:
             return [] if PLUGINS.get(resource) in self._admission.disabled else self._storage.peek_all(resource)

@@ -13,7 +13,7 @@ from kubesim.kubelet.models.distribution import Distribution
 from kubesim.kubelet.pod_state import NO_EXIT, Container, Exit
 from kubesim.kubelet.worker.context import PodContext
 
-# How often a run time that has passed is drawn again. The default run times are in a narrow range, but others may have a long tail.
+# How many times a run time that has passed is drawn again. The default ones are in a narrow range, but others may have a long tail.
 REDRAWS_MAX = 10_000
 DEFAULT_REDRAWS_MAX = 100
 
@@ -54,5 +54,6 @@ def edited_exit(worker: PodContext, container: Container, old: ContainerBehaviou
         return draw_exit(worker, container, keeps_running)
     if old.exit_codes == new.exit_codes:
         return None
+    # Only the exit code has changed, so the container keeps its planned run time, if it has one.
     drawn, planned = draw_exit(worker, container, keeps_running), container.planned_exit
     return drawn if planned is None or planned is NO_EXIT or drawn is NO_EXIT else (planned[0], drawn[1])

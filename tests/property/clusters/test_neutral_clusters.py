@@ -125,7 +125,7 @@ def test_uids_from_a_shared_stream_are_found(monkeypatch):
 
 PLANTED_BUGS = {
     "a node draws the run time": ("kubesim.kubelet.worker.running.draw_exit", draw_from_node),
-    "a refused Pod counts": ("kubesim.apiserver.identities.Identities.refuse", lambda self, request, obj: None),
+    "a refused Pod counts": ("kubesim.apiserver.identities.Identities.refuse", lambda self, request, obj, is_denied=False: None),
     "loading ends a container": ("kubesim.kubelet.adoption.restored_exit", lambda entry, container, behaviour: ((0, 0), behaviour)),
 }
 
