@@ -89,6 +89,7 @@ class Autoscaler(AutoscalerBase, ABC):
         self.start_ns = self.kernel.now_ns
         self._checked_daemons_version = -1  # the version of the DaemonSets that ``warn_of_unusable_pools`` last checked the pools against
         self._has_warned_too_large = self._has_warned_flapping = False
+        self.unseen_resources: set[str] = set()  # the resources that devices serve, if this autoscaler counts no devices
         self._are_template_slices_stale = False
         self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
@@ -271,7 +272,7 @@ class Autoscaler(AutoscalerBase, ABC):
                 continue
             pod.is_checked = True
             self.warn_of_devices(pod)
-            if not self._has_warned_too_large and is_too_large(self.view, self.cloud, pod):
+            if not self._has_warned_too_large and is_too_large(self.view, self.cloud, pod, self.unseen_resources):
                 self._has_warned_too_large = True
                 message = f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets"
                 self.warn(message, "pools", code="too-large-for-pools")

@@ -5,7 +5,7 @@ the simulated cloud provider, ``View`` is the autoscaler's copy of the cluster, 
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from kubesim.api.meta import name_of, without_keys
 from kubesim.api.node_labels import is_control_plane
@@ -69,9 +69,9 @@ def _why_unusable(view: View, template: NodeTemplate) -> str:
     return ""
 
 
-def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
-    """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods."""
+def is_too_large(view: View, cloud: Cloud, pod: Pod, ignored: Collection[str]) -> bool:
+    """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods, of a resource not ``ignored``."""
     free_by_offering = (view.daemons.free_resources_on(offering.template) for offering in cloud.offerings)
     # ``pod.facts`` is the parsed spec, and ``requests.real`` its requests without the scheduler's non-zero defaults.
-    requests = without_keys(pod.facts.requests.real, *view.engine.filters.device_resources)
+    requests = without_keys(pod.facts.requests.real, *view.engine.filters.device_resources, *ignored)
     return all(any(amount > free.get(name, 0) for name, amount in requests.items()) for free in free_by_offering)

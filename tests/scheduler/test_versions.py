@@ -113,6 +113,7 @@ def test_karpenter_says_that_it_does_not_count_devices(named, devices):
         cluster.apply(manifest("train", gpus=1, resource=GPU if named else "deviceclass.resource.kubernetes.io/gpu"))
         assert any("a DeviceClass serves are not counted" in str(each) for each in cluster.run_for("1m").warnings)
         assert ("train" in placed(cluster)) == bool(devices)
+        assert not any("no pool can ever hold" in str(each) for each in cluster.warnings)
 
 
 @pytest.mark.parametrize("autoscaler", ["cluster-autoscaler", "karpenter"])
@@ -127,6 +128,7 @@ def test_an_autoscaler_says_why_a_pod_with_a_claim_gets_no_node(autoscaler, devi
         cluster.apply(device_object("DeviceClass", "gpu"), gpu_slice("gpu-1", devices), claim, pod)
         has_warned = any("has no ResourceSlices" in each for each in cluster.run_for("1m").warnings)
         assert ("train" in placed(cluster)) == bool(devices)
+        assert not any("no pool can ever hold" in str(each) for each in cluster.warnings)
         assert has_warned != bool(devices)
 
 

@@ -36,7 +36,7 @@ from kubesim.autoscaler.records import DELETING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import MINUTE, SECOND, format_duration
-from kubesim.scheduler.state import DEVICES, pod_uid_of
+from kubesim.scheduler.state import DEVICES, classes_by_resource, pod_uid_of
 from kubesim.types import Object
 
 RETRY_NS = 10 * SECOND
@@ -99,6 +99,8 @@ class Karpenter(Autoscaler):
     def object_changed(self, resource: str, old: Object | None, new: Object | None) -> None:
         """Also warn of a DeviceClass that names an extended resource, and of the ResourceClaim for a Pod's extended resources."""
         super().object_changed(resource, old, new)
+        if new is not None and resource.startswith("deviceclasses"):
+            self.unseen_resources.update(classes_by_resource([new]))
         if new is not None and (value_at(new, "spec.extendedResourceName") or pod_uid_of(new)):
             self.warn(DEVICES_WARNING)
 
