@@ -26,6 +26,7 @@ from kubesim.observe.listener import WriteListener
 from kubesim.observe.replicas import WORKLOADS
 from kubesim.observe.waits.claims import BYPASSES_SCHEDULER, is_held_by_node_name
 from kubesim.observe.waits.obstacles import ObstacleFinder, describe_obstacles
+from kubesim.observe.waits.pods import device_cause
 from kubesim.scheduler.pending import PendingCause
 from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
@@ -358,7 +359,7 @@ def _explain(cluster: Cluster, readiness: Readiness, workload: TrackedWorkload, 
             diagnose = partial(pending_causes, cluster.parts, is_displaced=_has_lost_node(cluster, gone))
             obstacles = ObstacleFinder(diagnose).of(pending[::-1])  # so that the first is that of ``pod``
             readiness.causes = list(obstacles[0].causes)
-            readiness.diagnosis = describe_obstacles(obstacles)
+            readiness.diagnosis = f"{describe_obstacles(obstacles)} {device_cause(pod, cluster.objects)}".strip()
         elif is_held_by_node_name(pod, cluster.objects):
             readiness.set_reason(Reason(f"a new Pod {BYPASSES_SCHEDULER}", NAMED_NODE))
         if readiness.causes and readiness.is_rolling_out:

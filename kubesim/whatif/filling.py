@@ -16,6 +16,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.reports.inspection import pending_causes
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.kernel.time import MINUTE
+from kubesim.observe.waits.pods import device_cause
 from kubesim.scheduler.pending import PendingCause
 from kubesim.types import Object
 from kubesim.whatif.isolation import Progress, run_until_idle
@@ -45,6 +46,7 @@ class Filler:
         stopped_at: The workload of the copy that failed, or "".
         message: Why it failed.
         causes: The diagnosis of that copy, if it fits no node.
+        device_cause: Why it got no devices, if that is so.
     """
 
     def __init__(self, cluster: Cluster, show_progress: Progress) -> None:
@@ -58,6 +60,7 @@ class Filler:
         self.stopped_at = ""
         self.message = ""
         self.causes: list[PendingCause] = []
+        self.device_cause = ""
 
     def fill(self, templates: Sequence[WorkloadTemplate], limit: int) -> list[list[Copy]]:
         """Place units until one fails or there are ``limit`` Pods. Return the copies of each unit before the first that failed."""
@@ -89,7 +92,8 @@ class Filler:
                     raise ValueError(f"{template.workload}: {error.message}") from None
                 return self._stop(template.workload, error.message)
             if not node_of(pod):
-                return self._stop(template.workload, why_pending(pod).text, pending_causes(self._cluster.parts, pod))
+                causes = pending_causes(self._cluster.parts, pod)
+                return self._stop(template.workload, why_pending(pod).text, causes, device_cause(pod, self._cluster.objects))
             if preempts and protects_earlier and any(self._is_gone(copy.pod) for copy in self.copies):
                 return self._stop(template.workload, "the Pod fits only by preempting another Pod of the mix")
             self._has_preempted |= preempts
@@ -100,10 +104,11 @@ class Filler:
         """Return the existing Pods that were preempted."""
         return list(filter(self._is_gone, self.existing)) if self._has_preempted else []
 
-    def _stop(self, workload: str, message: str, causes: Iterable[PendingCause] = ()) -> bool:
+    def _stop(self, workload: str, message: str, causes: Iterable[PendingCause] = (), device_cause: str = "") -> bool:
         """Record why the filling ends, and return False for the caller to pass on."""
         self.stopped_at = workload
-        self.message = message
+        self.message = f"{message} {device_cause}".rstrip()
+        self.device_cause = device_cause
         self.causes = list(causes)
         return False
 

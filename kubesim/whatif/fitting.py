@@ -78,6 +78,7 @@ class Capacity(Answer):
     fits_without_preemption: int = 0
 
     requests_note = ""  # the sentence on the Pods that request nothing. It is no field, since the JSON has it in the summary
+    _device_cause = ""  # why the next Pod gets no devices. The JSON has it at the end of the message
 
     def __str__(self) -> str:
         text = f"There is room for {'' if self.message else 'at least '}{format_count(self.fits, f'more {self.unit}')}"
@@ -107,9 +108,10 @@ class Capacity(Answer):
             reasons = [(self.message, "all")]
         must_change = self.fits < self.required
         diagnosis = describe_with_advice(self.causes) if must_change else describe(self.causes)
+        diagnosis += f" {self._device_cause}"
         return [
             Section("What applying them breaks", ("What", "Why"), [(each.subject, each.why()) for each in self._other_findings()]),
-            Section(f"Why the next Pod of {self.stopped_at} does not fit", ("Reason", "Nodes"), reasons, diagnosis),
+            Section(f"Why the next Pod of {self.stopped_at} does not fit", ("Reason", "Nodes"), reasons, diagnosis.strip()),
             Section("What fits", ("Workload", "Pods"), list(self.workloads.items()) if self.unit == "set" else []),
             Section(
                 "Pods of the next set that get a node",
@@ -205,7 +207,7 @@ def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) ->
     next_set = Counter(copy.workload for copy in surplus_copies[:set_size])
     preempted_keys = list(map(key_of, filler.preempted()))
     fits_without_preemption = sum(not unit[-1].follows_preemption for unit in units)
-    return Capacity(
+    answer = Capacity(
         fits=len(units),
         unit="set" if counts_sets else "Pod",
         message=filler.message,
@@ -218,6 +220,8 @@ def _count(filler: Filler, templates: Sequence[WorkloadTemplate], limit: int) ->
         preempted=preempted_keys,
         fits_without_preemption=fits_without_preemption,
     )
+    answer._device_cause = filler.device_cause
+    return answer
 
 
 def _requests_note(filler: Filler, templates: Sequence[WorkloadTemplate]) -> str:

@@ -39,7 +39,10 @@ CAUSES = {
     "resourceSliceCount 2, and the cluster has 1": ([slice_of("node-1", A, pool={"resourceSliceCount": 2})], request()),
     "they lack the capacity": ([slice_of("node-1", A)], request(capacity={"requests": {"memory": "50Gi"}})),
     "does not tolerate their taints": ([slice_of("node-1", TAINTED)], request()),
-    "no node that suits the Pod": ([slice_of("node-1", A), slice_of("node-2", B)], request(count=2)),
+    "at most 1 matching devices can be had on one node, and it needs 2.": (
+        [slice_of("node-1", A), slice_of("node-2", B)],
+        request(count=2),
+    ),
 }
 
 
@@ -49,6 +52,12 @@ def test_a_wait_says_why_no_devices_are_allocated(cause):
     slices, wish = CAUSES[cause]
     wait = cluster_with(slices, workload(wish)).run_until_converged().waits()[0]
     assert wait.count == 2 and cause in wait.waits_for
+
+
+@pytest.mark.slow
+def test_a_wait_says_that_no_node_meets_all_requests_together():
+    cluster = cluster_with([slice_of("node-1", A), slice_of("node-2", B)], workload(request("one"), request("two")))
+    assert "no node that suits the Pod" in cluster.run_until_converged().waits()[0].waits_for
 
 
 @pytest.mark.parametrize("only", [A, device("shared", allowMultipleAllocations=True)])

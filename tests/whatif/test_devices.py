@@ -91,3 +91,26 @@ def test_a_shared_claim_moves_with_its_pods():
 def test_drain(way, replicas, is_harmful):
     cluster = pooled(way, 2, serving(way, replicas))
     assert whatif.drain(cluster, "gpu-0").harmful == is_harmful
+
+
+@pytest.mark.parametrize("way", ["extended", "claims"])
+def test_capacity_says_why_the_next_pod_gets_no_devices(way):
+    answer = whatif.capacity(pooled(way, 2), serving(way, 1, 3))
+    cause = "at most 2 matching devices can be had on one node, and it needs 3."
+    assert answer.fits == 4 and answer.message.endswith(cause) and cause in str(answer.sections())
+
+
+@pytest.mark.parametrize("way", ["extended", "claims"])
+@pytest.mark.parametrize("ask", [whatif.drain, whatif.outage])
+def test_a_disruption_says_why_a_pod_gets_no_devices(way, ask):
+    answer = ask(pooled(way, 2, serving(way, 16)), "gpu-0")
+    (finding,) = (each for each in answer.findings if each.kind == "pending")
+    assert "0 of 16 matching devices can be had" in finding.diagnosis and finding.message.endswith(".")
+
+
+@pytest.mark.parametrize("way", ["extended", "claims"])
+def test_the_devices_of_a_cordoned_node_are_not_called_free(way):
+    cluster = pooled(way, 2)
+    cluster.cordon("gpu-0")
+    cluster.apply(serving(way, 9))
+    assert cluster.run_for("1m").waits()[0].waits_for.endswith("free ones are on cordoned or tainted nodes.")

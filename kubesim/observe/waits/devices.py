@@ -4,12 +4,14 @@ The scheduler reports the same message for every cause. This module applies its 
 leaves too few devices. A request's ``body`` is its ``exactly`` field, or one entry of its ``firstAvailable`` list.
 """
 
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 
 from kubesim.api.device_claims import claim_names, current_slices
 from kubesim.api.meta import key_of
 from kubesim.api.resources import pod_requests
+from kubesim.api.tolerations import tolerates
 from kubesim.observe.waits.wait import Lister
 from kubesim.scheduler.plugins.devices import (
     Device,
@@ -40,7 +42,7 @@ class DeviceCauses:
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
-        self._causes: dict[str, str] = {}  # cached by the repr of the claims' device requests
+        self._causes: dict[str, str] = {}  # cached by the repr of the claims' device requests and the Pod's tolerations
         self._pool_problems: dict[str, str] = {}  # pool -> why it is unusable, or ""
 
     def of(self, pod: Object) -> str:
@@ -48,9 +50,11 @@ class DeviceCauses:
         claims = (self._claims.get(f"{pod['metadata']['namespace']}/{name}") for name in claim_names(pod))
         specs = [claim["spec"].get("devices", {}) for claim in claims if claim and not claim.get("status", {}).get("allocation")]
         specs.append({"requests": self._extended_requests(pod)})
-        key = repr(specs)
+        tolerations = pod["spec"].get("tolerations") or ()
+        key = repr((specs, tolerations))
         if key not in self._causes:
-            shortages = (self._shortage(request) for spec in specs for request in spec.get("requests", ()))
+            tainted_nodes = {name for name, node in self._nodes.items() if _repels(node, tolerations)}
+            shortages = (self._shortage(request, tainted_nodes) for spec in specs for request in spec.get("requests", ()))
             self._causes[key] = next(filter(None, shortages), NO_NODE_FITS_ALL) if self._devices else NO_SLICES
         return self._causes[key]
 
@@ -60,15 +64,15 @@ class DeviceCauses:
         counts = {name: count for name, count in pod_requests(pod["spec"]).items() if count and name in classes}
         return [{"name": name, "exactly": {"deviceClassName": classes[name], "count": count}} for name, count in counts.items()]
 
-    def _shortage(self, request: Object) -> str:
-        """Why the whole cluster has too few devices for a request, or ""."""
+    def _shortage(self, request: Object, tainted_nodes: set[str]) -> str:
+        """Why the cluster, or each of its nodes, has too few devices for a request, or ""."""
         alternatives = {f"{request['name']}/{each['name']}": each for each in request.get("firstAvailable", ())}
         if not alternatives:
             alternatives = {request["name"]: request.get("exactly", {})}
-        causes = {name: self._explain_request(body) for name, body in alternatives.items()}
+        causes = {name: self._explain_request(body, tainted_nodes) for name, body in alternatives.items()}
         return " ".join(f'Request "{name}": {cause}.' for name, cause in causes.items()) if all(causes.values()) else ""
 
-    def _explain_request(self, body: Object) -> str:
+    def _explain_request(self, body: Object, tainted_nodes: set[str]) -> str:
         """Return the first reason why too few devices suit ``body``, an exact request or a subrequest, or ""."""
         class_name, needed_count = body.get("deviceClassName"), body.get("count") or 1
         of_class = _matching(self._devices, self._classes.get(class_name, {}).get("spec", {}))
@@ -77,23 +81,26 @@ class DeviceCauses:
         remaining = matching = _matching(of_class, body)
         if len(matching) < needed_count:
             return f'{len(matching):,} of the {len(of_class):,} devices of the class "{class_name}" match, and it needs {needed_count}'
-        for device_filter in self._filters(body):
+        for device_filter in self._filters(body, tainted_nodes):
             reasons = [device_filter(device) for device in remaining]
             remaining = [device for device, reason in zip(remaining, reasons) if not reason]
             if len(remaining) < needed_count:
                 return f"{len(remaining):,} of {len(matching):,} matching devices can be had, because {next(filter(None, reasons))}"
-        return ""
+        counts = Counter(map(_node_name, remaining))
+        most = counts.pop("", 0) + max(counts.values(), default=0)  # any node may be able to use the devices without a node
+        return f"at most {most:,} matching devices can be had on one node, and it needs {needed_count}" if most < needed_count else ""
 
-    def _filters(self, body: Object) -> Iterator[DeviceFilter]:
+    def _filters(self, body: Object, tainted_nodes: set[str]) -> Iterator[DeviceFilter]:
         """Yield the checks in the order in which they apply. In their messages, "they" are the devices and "it" is the request."""
         yield self._missing_node
         yield lambda device: self._pool_problems[f"{device.driver}/{device.pool}"]
         yield lambda device: "" if consumed(device, body) is not None else "they lack the capacity that it asks for"
         yield lambda device: "" if is_tolerated(device, body.get("tolerations", ())) else "it does not tolerate their taints"
         yield lambda device: "" if body.get("adminAccess") or self._is_free(device, body) else "other claims have them"
+        yield lambda device: "free ones are on cordoned or tainted nodes" if _node_name(device) in tainted_nodes else ""
 
     def _missing_node(self, device: Device) -> str:
-        name = device.slice_.get("nodeName") or device.obj.get("nodeName")
+        name = _node_name(device)
         return f'there is no node "{name}"' if name and name not in self._nodes else ""
 
     def _is_free(self, device: Device, body: Object) -> bool:
@@ -125,8 +132,8 @@ class DeviceCauses:
         return {key_of(each): each for each in self._objects("deviceclasses.resource.k8s.io")}
 
     @cached_property
-    def _nodes(self) -> set[str]:
-        return set(map(key_of, self._objects("nodes")))
+    def _nodes(self) -> dict[str, Object]:
+        return {key_of(each): each for each in self._objects("nodes")}
 
     @cached_property
     def _in_use(self) -> DevicesInUse:
@@ -135,6 +142,16 @@ class DeviceCauses:
     @cached_property
     def _exclusively_allocated(self) -> set[str]:
         return set(self._in_use.exclusive)
+
+
+def _repels(node: Object, tolerations: Sequence[Object]) -> bool:
+    """Whether a taint keeps a Pod off a node. A cordoned node has one too."""
+    taints = (each for each in node.get("spec", {}).get("taints") or () if each["effect"] != "PreferNoSchedule")
+    return any(not any(tolerates(each, taint) for each in tolerations) for taint in taints)
+
+
+def _node_name(device: Device) -> str:
+    return device.slice_.get("nodeName") or device.obj.get("nodeName") or ""
 
 
 def _pool_problem(pool: str, specs: list[ReadOnlyObject]) -> str:

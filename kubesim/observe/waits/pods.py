@@ -109,6 +109,23 @@ def failure_causes(status: Object) -> Iterator[str]:
             yield f'its container "{container["name"]}" exited with code {ended["exitCode"]} ({ended.get("reason", "Error")})'
 
 
+def device_cause(pod: Object, objects: Lister) -> str:
+    """Say why the scheduler found no devices for a Pod, or return "" if it has not said so."""
+    message = (get_condition(pod, "PodScheduled") or {}).get("message") or ""
+    return _device_causes(objects).of(pod) if _lacks_devices(message) else ""
+
+
+def _lacks_devices(message: str) -> bool:
+    # These are kube-scheduler's words in the Pod's status, which may come from a dump.
+    return "cannot allocate all claims" in message or "invalid resource pools" in message
+
+
+def _device_causes(objects: Lister) -> "DeviceCauses":
+    from kubesim.observe.waits.devices import DeviceCauses  # imports CEL, which most clusters do not need
+
+    return DeviceCauses(objects)
+
+
 class _ClaimExplainer:
     """Extends the reason why a Pod is waiting with the cause of its missing or unallocated ResourceClaims."""
 
@@ -120,8 +137,7 @@ class _ClaimExplainer:
         return reason._replace(text=self._extended_text(pod, reason)) if may_claim else reason
 
     def _extended_text(self, pod: Object, reason: Reason) -> str:
-        # These are kube-scheduler's words in the Pod's status, which may come from a dump.
-        if "cannot allocate all claims" in reason.text or "invalid resource pools" in reason.text:
+        if _lacks_devices(reason.text):
             return f"{reason.text} {self._devices.of(pod)}"
         awaits_claim = reason.kind == "claims" and not pod["status"].get("resourceClaimStatuses")
         error = _API_ERROR_PREFIX.sub("", self._creation_errors.get(uid_of(pod), "")) if awaits_claim else ""  # without the claim's name
@@ -129,9 +145,7 @@ class _ClaimExplainer:
 
     @cached_property
     def _devices(self) -> "DeviceCauses":
-        from kubesim.observe.waits.devices import DeviceCauses  # imports CEL, which most clusters do not need
-
-        return DeviceCauses(self._objects)
+        return _device_causes(self._objects)
 
     @cached_property
     def _creation_errors(self) -> dict[str, str]:
@@ -206,7 +220,7 @@ def _unscheduled_reason(pod: Object, status: Object) -> Reason:
 def without_preemption(message: str) -> str:
     """The scheduler's message without its long account of why preemption does not help."""
     # The DynamicResources plugin puts its own remark, that freeing devices does not help either, just before that account.
-    return message.partition(" preemption:")[0].removesuffix(" no new claims to deallocate,")
+    return message.partition(" preemption:")[0].removesuffix(" no new claims to deallocate,").removesuffix(" still not schedulable,")
 
 
 def _claim_source(claim: Object) -> str:
