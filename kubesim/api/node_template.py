@@ -74,7 +74,7 @@ class NodeTemplate:
         device_pool_names = list(dict.fromkeys(spec["pool"]["name"] for spec in self.slices))
         for number, spec in enumerate(self.slices):
             pool_name = name if len(device_pool_names) == 1 else f"{name}-{device_pool_names.index(spec['pool']['name'])}"
-            device_pool = {**spec["pool"], "name": pool_name}
+            device_pool = {**spec["pool"], "name": pool_name, "generation": 0}  # a driver that publishes this pool outdates the copy
             add(SLICES, "ResourceSlice", {"name": f"{name}-{number}"}, spec={**spec, "nodeName": name, "pool": device_pool})
         for number, each in enumerate(self.capacities):
             metadata = {"name": f"{name}-{number}", "namespace": namespace_of(each), "annotations": dict(annotations_of(each))}

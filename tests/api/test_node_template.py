@@ -53,5 +53,5 @@ def test_companions_belong_to_the_new_node():
     made = template([node("a")], **{SLICES: [{"spec": stale}, {"spec": spec}], CSI_NODES: [csi_node]})
     assert [(resource, obj["spec"]) for resource, obj in made.companion_objects(made.named("new"))] == [
         (CSI_NODES, {"drivers": [{"name": "disks", "nodeID": "new", "allocatable": {"count": 3}}]}),
-        (SLICES, {**spec, "nodeName": "new", "pool": {"name": "new", "generation": 2}}),
+        (SLICES, {**spec, "nodeName": "new", "pool": {"name": "new", "generation": 0}}),
     ]

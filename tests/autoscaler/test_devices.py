@@ -52,6 +52,13 @@ def test_a_node_goes_if_its_devices_are_little_used_and_its_pods_get_others(way,
     assert running(cluster) == len(list(filter(None, counts)))
 
 
+def test_the_slices_that_a_user_publishes_for_a_new_node_replace_its_copies():
+    cluster = started("claims", [8], serving("claims", 2, 8), autoscaler=CA).run_for("4m")
+    (new_node,) = {each["metadata"]["name"] for each in cluster.list("Node")} - {"gpu-0"}
+    cluster.apply(gpu_slice(new_node, 10), serving("claims", 2, name="late"))
+    assert (running(cluster.run_for("4m")), changes(cluster)) == (4, (1, 0))
+
+
 def test_pods_that_share_a_claim_get_one_node():
     shared = [typed("ResourceClaim", "shared", claim_spec(8)), serving("shared", 5)]
     cluster = started("claims", [8], gpu_pod("first", "claims", 8), autoscaler=CA).run_for("1m")
