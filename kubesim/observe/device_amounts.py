@@ -29,11 +29,13 @@ class DeviceAmounts:
     """Adds devices to the amounts of nodes and Pods. ``objects(resource)`` lists the cluster's objects of a resource.
 
     Attributes:
-        partly_counted: The resources of which some devices are left out.
+        partly_counted: The resources with devices that are left out, because they are not whole or belong to no single node.
+        beside_plugin: The resources with devices that are left out, because a device plugin serves the resource on their node.
     """
 
     def __init__(self, objects: Callable[[str], Iterable[Object]]) -> None:
         self.partly_counted: set[str] = set()
+        self.beside_plugin: set[str] = set()
         self._by_request: dict[str, str] = {}
         self._nodes: dict[str, Object] = {}
         self._by_node: dict[str, Counter[str]] = defaultdict(Counter)
@@ -54,14 +56,16 @@ class DeviceAmounts:
                 holders |= dict.fromkeys(devices.held_devices(claim), uid)
         for device in devices.published_devices(objects(SLICES)):
             for resource in devices.resources_of(device, resources):
-                if device.node_name and devices.is_whole(device) and not has_device_plugin(self._nodes.get(device.node_name, {}), resource):
+                if has_device_plugin(self._nodes.get(device.node_name, {}), resource):
+                    self.beside_plugin.add(resource)
+                elif device.node_name and devices.is_whole(device):
                     self._by_node[device.node_name][resource] += 1
                     self._by_pod[holders.get(device.id, "")][resource] += 1
                 else:
                     self.partly_counted.add(resource)
 
     def resource_of(self, name: str) -> str:
-        """Return the resource for which a request counts. That differs from its name only for the second name of a class."""
+        """Return the resource for which a request counts. A class's implicit name counts as its ``extendedResourceName``."""
         return self._by_request.get(name, name)
 
     def allocatable(self, node: Object) -> dict[str, int]:

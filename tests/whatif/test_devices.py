@@ -56,6 +56,12 @@ def test_plan_sets_no_bound_by_devices_that_pods_share():
     assert added(whatif.plan(cluster, serving("claims", 100), pools=POOLS)) == {"gpu": 1}  # for their CPUs
 
 
+def test_plan_bounds_by_a_device_plugin_whose_nodes_also_have_slices():
+    cluster = pooled("plugin", 1, *fleet("claims", [8])[1])
+    plan = whatif.plan(cluster, [serving("plugin", 24), serving("claims", 24, name="claiming")], pools=POOLS)
+    assert (added(plan), plan.lower_bound) == ({"gpu": 2}, plan.cost)
+
+
 @pytest.mark.parametrize("way", WAYS)
 def test_plan_counts_the_later_pods_of_a_stateful_set(way):
     stateful_set = serving(way, 5, 4, serviceName="serve") | {"kind": "StatefulSet"}

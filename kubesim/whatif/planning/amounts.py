@@ -31,7 +31,10 @@ class Amounts:
         total: Counter[str] = Counter()
         for pod in pods:
             for name, amount in (*pod_requests(effective_pod_spec(pod)).items(), *self._claimed(pod), ("pods", 1)):
-                total[self._devices.resource_of(name)] += amount
+                resource = self._devices.resource_of(name)
+                # Under a class's implicit name, a Pod may get the devices beside a device plugin, which no node's amounts include.
+                if name == resource or resource not in self._devices.beside_plugin:
+                    total[resource] += amount
         for name in self._devices.partly_counted:
             del total[name]
         return total
