@@ -25,7 +25,7 @@ class DeviceLog:
 
     Attributes:
         versions: In the order of time.
-        devices_by_pod: By a record's ``number``: the ids of the devices of each claim that was last reserved for the Pod, by its name.
+        devices_by_pod: A Pod's record ``number`` -> the name of a claim that was reserved for it -> the ids of the claim's devices.
     """
 
     def __init__(self, pods: Mapping[str, PodRecord]) -> None:

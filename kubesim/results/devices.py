@@ -157,14 +157,17 @@ class DeviceResults:
         return result + Counter(amounts(held))
 
     def _has_plugin(self, node_name: str, resource: str, time_ns: int | None) -> bool:
-        """Whether a device plugin served a resource on a node at a time. That also holds without a time, for a pending Pod."""
+        """Whether a device plugin served a resource on a node at a time. True for a pending Pod, which has no time."""
         states = self._nodes.get(node_name, ())
         node = next((each.node for each in reversed(states) if time_ns is not None and each.time_ns <= time_ns), None)
         return time_ns is None or has_device_plugin(node or {}, resource)
 
 
 def _corrections(position: int, resource: str, stretches: Sequence[tuple[int, int]], ended_ns: int) -> Iterator[Extra]:
-    """Take a device from a Pod for its whole life, and give it back for each stretch: until its end, but not until its start."""
+    """Yield the extras that let a Pod have a device only in some (start, end) stretches of its life.
+
+    An extra holds until its time. So -1 until the Pod ends takes the device away, and +1 until ``end`` with -1 until ``start`` returns it.
+    """
     signs = [(ended_ns, -1), *((end_ns, 1) for _, end_ns in stretches), *((start_ns, -1) for start_ns, _ in stretches)]
     for time_ns, sign in signs:
         yield position, None if time_ns == FOR_EVER_NS else time_ns, amounts({resource: sign})

@@ -1,7 +1,8 @@
 """A node's *layout*: its devices as a search sees them, without their names and without the attributes that no claim reads.
 
 Real drivers give each device a uuid, so no two nodes publish the same. But a fleet has few layouts, and nodes with one layout and one
-usage give equal searches. The positions of a layout run through all pools of the node, and a set of devices has a bit for each.
+usage give equal searches. A device's *position* is its index among the devices of all the node's pools. A set of devices is an integer
+with a bit for each position.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -21,7 +22,7 @@ SELECTIONS_MAX = 64  # of one layout; shrinks to 1
 
 
 class Layout:
-    """The devices of one node, which stands for all nodes that look like it.
+    """The devices of the first node that had this layout. They stand for those of all other nodes that have it.
 
     Attributes:
         reached: The set of the devices that the node can use.
@@ -81,7 +82,7 @@ class Counters:
     """The ``sharedCounters`` of a layout, and what each partition consumes of them, in thousandths.
 
     Attributes:
-        needs: By the position of a partition: the index of its pool, and (index in the pool, amount) of each counter that it consumes.
+        needs: By a device's position: the index of its pool, and (index within that pool, amount) of each counter that it consumes.
     """
 
     def __init__(self, layout: Layout) -> None:
@@ -119,7 +120,7 @@ def _amounts(sets: Iterable[Any], name_field: str) -> dict[tuple[str, str], int]
 
 
 class Layouts:
-    """Finds the layout of a node, by what the claims so far read of devices."""
+    """Finds the layout of a node. Only the attributes that some claim or class has read so far tell layouts apart."""
 
     def __init__(self) -> None:
         self._selected: dict[str, None] = {}  # the keys of ``attributes`` that selectors read
@@ -128,8 +129,8 @@ class Layouts:
 
     def clear(self) -> None:
         """Forget all layouts."""
-        self._shapes: dict[bytes, bytes] = {}  # equal ones are kept once
-        self._described: dict[Pool, tuple[bytes, list[str]]] = {}
+        self._shapes: dict[bytes, bytes] = {}  # interns the results of ``_shape_of``
+        self._described: dict[Pool, tuple[bytes, list[str]]] = {}  # a pool's shape, and its values of the constraints' attributes
         self._layouts: dict[Hashable, Layout] = {}
 
     def note_reads(self, selected: Iterable[str], constrained: Iterable[str]) -> bool:

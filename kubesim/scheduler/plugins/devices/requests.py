@@ -142,12 +142,12 @@ class Option:
 
 
 class Match:
-    """Some claims and one layout.
+    """A Pod's claims matched with one layout: which devices could serve each request, whatever is in use.
 
     Attributes:
-        options: Those of each request in ``claims.requests``.
+        options: For each request in ``claims.requests``, an ``Option`` for each of its alternatives.
         groups: The layout's ``groups_by`` for each constraint.
-        needs_sizes: Whether a search must first find how many devices each claim wants, since ``All`` or the limit may rule it out.
+        needs_sizes: Whether a search must first count each claim's devices, because a request is for ``All`` or may exceed ``DEVICES_MAX``.
     """
 
     def __init__(self, claims: ParsedClaims, layout: Layout) -> None:

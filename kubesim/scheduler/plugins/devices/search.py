@@ -6,7 +6,7 @@ combinations, not permutations. ``firstAvailable`` takes the first sub-request t
 Two shortcuts change no result. After a device fails, the devices that are like it are skipped. And if several requests want more devices
 than are free, nothing is tried.
 
-A set of devices is an integer with a bit for each position of the layout. A negative one has all positions from some point on.
+A set of devices is an integer with a bit for each position of the layout. A negative integer includes all high positions.
 
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
@@ -104,7 +104,7 @@ class Search:
         request = option.request
         if request.takes_all:
             untried &= self._all_devices[option]
-            candidates = untried & -untried & option.suitable  # only the next one
+            candidates = untried & -untried & option.suitable  # the lowest bit: ``All`` may skip no device
         else:
             candidates = option.suitable
             for constraint in option.constraints:
@@ -126,7 +126,7 @@ class Search:
         alike = self._match.alike(bit.bit_length() - 1)
         if alike == bit:
             return bit
-        with_shares = self._usage.allocated & ~self._usage.exclusive  # they were shared once
+        with_shares = self._usage.allocated & ~self._usage.exclusive  # claims may hold shares of a device that is no longer shareable
         for used in (self._busy, self._usage.exclusive, *self._taken):
             alike &= used if used & bit else ~used
         return bit if bit & with_shares else alike & ~with_shares

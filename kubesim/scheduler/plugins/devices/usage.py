@@ -1,4 +1,4 @@
-"""What ResourceClaims hold of the devices. A result with admin access holds nothing."""
+"""Which devices, and which shares of them, allocated ResourceClaims hold. A result with admin access holds nothing."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -27,7 +27,7 @@ class PoolHoldings:
         self._exclusive: dict[str, int] = {}  # more than 1 while two claims stand for one, or after a mistake of another scheduler
         self._share_counts: dict[str, int] = {}
         self._amounts: dict[str, Counter[str]] = {}
-        self._pool: Pool | None = None  # that of ``_usage``
+        self._pool: Pool | None = None  # the pool for which ``_usage`` was computed; None if it is stale
         self._usage = Usage()
 
     def add(self, result: ReadOnlyObject, sign: int) -> None:
@@ -81,7 +81,7 @@ class Holdings:
         return pool_ids
 
     def usage_of(self, pools: Sequence[NodePool]) -> Usage:
-        """Return the usage of a node's pools, whose positions follow one another."""
+        """Return the usage of a node's pools, by the positions of its layout."""
         total, start = UNUSED, 0
         for pool, _ in pools:
             if holdings := self._by_pool.get(pool.id):
