@@ -42,8 +42,8 @@ from kubesim.types import Object
 RETRY_NS = 10 * SECOND
 UNAVAILABLE_NS = 3 * MINUTE  # a sold-out offering is not tried again for this long
 RETRIES_MAX = 30  # retries of a batch that broke a tie at random, while nothing changes and no node starts
-# As upstream, whose ignore-dra-requests is on by default.
-CLAIMS_WARNING = "a planned node has no ResourceSlices, so a Pod that claims its devices gets no new node, and keeps the node that it has"
+# Upstream's option ignore-dra-requests is on by default.
+CLAIMS_WARNING = "a Pod with ResourceClaims is ignored, as upstream by default: it gets no new node, and keeps the node that it has"
 DEVICES_WARNING = (
     "extended resources that a DeviceClass serves are not counted: their Pods get no new node, and keep the node that they have"
 )
