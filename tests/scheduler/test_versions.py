@@ -126,7 +126,8 @@ def test_an_autoscaler_says_why_a_pod_with_a_claim_gets_no_node(autoscaler, devi
     pod["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimName": "gpu"}]
     with Cluster(autoscaler=autoscaler, pools=pools) as cluster:
         cluster.apply(device_object("DeviceClass", "gpu"), gpu_slice("gpu-1", devices), claim, pod)
-        has_warned = any("has no ResourceSlices" in each for each in cluster.run_for("1m").warnings)
+        cause = "ResourceClaims is ignored" if autoscaler == "karpenter" else "has no ResourceSlices"
+        has_warned = any(cause in each for each in cluster.run_for("1m").warnings)
         assert ("train" in placed(cluster)) == bool(devices)
         assert not any("no pool can ever hold" in str(each) for each in cluster.warnings)
         assert has_warned != bool(devices)
