@@ -243,6 +243,12 @@ def test_a_plugin_acts_as_with_plain_calls(seed):
     check_plugin(seed)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [766379068, 766379114, 766379305])
+def test_the_nodes_before_an_error_count_as_scored(seed):
+    check_plugin(seed)
+
+
 @for_seeds(40)
 def test_a_score_acts_as_with_plain_calls(seed):
     check_rule(seed, is_rank=False)

@@ -14,6 +14,6 @@ class PathFormulas:
 
 class Evaluation:
     open_count: int
-    called_count: int
+    replaced_count: int
     def open_rows(self) -> Any: ...
     def complete(self, call: Callable[[list[int]], list[Any]], is_plain_pod: bool) -> tuple[Any, list[Any]]: ...

@@ -139,7 +139,7 @@ cdef class Evaluation:
     cdef double *values_K
     cdef int8_t *path_K  # the number of each row's path, or a negative one
     cdef readonly Py_ssize_t open_count
-    cdef readonly Py_ssize_t called_count  # the rows that ``complete`` has left to plain calls
+    cdef readonly Py_ssize_t replaced_count  # the calls that ``complete`` has saved, also if a later one has raised
 
     def __cinit__(self, PathFormulas formulas not None, rows):
         self.formulas = formulas
@@ -162,7 +162,6 @@ cdef class Evaluation:
         cdef uint32_t used_paths = self.call_the_rest(call, examples, called)
         cdef Py_ssize_t path
         typical = called + [examples[path] for path in range(self.formulas.count) if used_paths >> path & 1]
-        self.called_count = len(called)
         typical_K = score_array(typical)
         results = self.values_as(typical_K.dtype)
         if called:
@@ -193,6 +192,7 @@ cdef class Evaluation:
                     formulas.is_refuted = True
                     break
                 continue
+            self.replaced_count += 1
             used_paths |= <uint32_t> 1 << path
             if formulas.is_constant[path]:
                 self.values_K[index] = examples[path]

@@ -73,12 +73,13 @@ class NodeRule:
         if formulas.is_empty:  # so that a method without any formula takes the first exit
             del self._formulas_by_names[names]
             return None
-        results = found.complete(call, is_plain)
-        self.formula_count += found.called_count < len(rows_K)
-        self.replaced_count += len(rows_K) - found.called_count
-        if formulas.is_refuted:
-            self._drop("its formula gives other results than a plain call", is_for_good=True)
-        return results
+        try:
+            return found.complete(call, is_plain)
+        finally:
+            self.formula_count += found.replaced_count > 0
+            self.replaced_count += found.replaced_count
+            if formulas.is_refuted:
+                self._drop("its formula gives other results than a plain call", is_for_good=True)
 
     def _formulas_for(self, method: object, names: tuple[str, ...]) -> "PathFormulas | None":
         formulas = self._formulas_by_names.get(names)
