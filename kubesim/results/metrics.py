@@ -19,6 +19,7 @@ LOWER, HIGHER, NEITHER = -1, 1, 0  # which values of a metric are better
 STATISTICS = {"mean": "mean", "p50": "median", "p90": "p90", "p99": "p99", "max": "largest"}  # the word in a metric's name -> in its label
 SAME_FRACTION = 0.0005  # the relative tolerance within which two values of a metric count as equal
 SAME_SECONDS = 0.0025  # the absolute tolerance for times; it covers the 2 ms by which a batch queue changes a Pod's start-up time
+AVAILABILITY = "availability"  # it is compared by its distance from 1, since 99.96 % and 99.99 % differ fourfold in their downtime
 SAME_UNAVAILABILITY = 1e-9  # the absolute tolerance for one minus an availability; 2.5 ms in a month
 
 
@@ -82,7 +83,7 @@ SCALING_METRICS = {
     "node_wait_max_seconds": Metric("longest wait for a node", duration, LOWER),
 }
 SERVICE_METRICS = {
-    "availability": Metric("availability", format_availability, HIGHER, ALL_JOBS),
+    AVAILABILITY: Metric("availability", format_availability, HIGHER, ALL_JOBS),
     "downtime_seconds": Metric("downtime", duration, LOWER),
     "outages": Metric("outages", number, LOWER),
     "unserved_demand": Metric("unserved demand", percent, LOWER, ALL_JOBS),
@@ -139,7 +140,7 @@ def is_same(metric: str, value: float, base: float) -> bool:
     """
     if isinstance(value, int):
         return value == base
-    if metric == "availability":  # 99.96 % and 99.99 % differ fourfold in their downtime
+    if metric == AVAILABILITY:
         return isclose(1 - value, 1 - base, rel_tol=SAME_FRACTION, abs_tol=SAME_UNAVAILABILITY)
     return isclose(value, base, rel_tol=SAME_FRACTION, abs_tol=SAME_SECONDS if metric.endswith("_seconds") else 0)
 

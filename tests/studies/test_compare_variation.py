@@ -81,6 +81,7 @@ def test_a_metric_that_no_seed_varies_says_so_and_the_headline_leads_with_comple
     assert "wait" not in comparison.answer(), "las starts every job at once, but the jobs wait as long in all"
     text = str(comparison.report())
     assert rows(comparison)["las"]["varies"] is False and "no spread" in " ".join(text.split()) and "±" not in text
+    assert "and, for a trace, --slice" in " ".join(text.split())  # manifests refuse that option
 
 
 @pytest.mark.slow

@@ -1,7 +1,7 @@
 """A verdict compares like with like, and its interval holds what it claims."""
 
 from random import Random
-from statistics import median
+from statistics import geometric_mean, median
 
 import pytest
 from pytest import approx
@@ -60,6 +60,43 @@ def test_the_answer_names_the_job_that_did_not_end_and_why(harm, cause, tmp_path
 @pytest.mark.parametrize(("value", "base", "verdict"), [(0.9996, 1.0, "worse"), (0.9999, 0.9996, "better"), (0.9, 0.90001, "same")])
 def test_availabilities_are_compared_by_their_downtime(value, base, verdict):
     assert summarise("availability", dict.fromkeys(range(3), value), dict.fromkeys(range(3), base), direction=1).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("factors", "direction", "slack", "verdict"),
+    [
+        ((0.5, 0.51, 0.49, 0.5), 1, 0, "better"),
+        ((2, 2.1, 1.9, 2), 1, 0, "worse"),
+        ((0.5, 2, 0.6, 1.8), 1, 0, "within noise"),
+        ((0.5, 0.51, 0.49, 0.5), 0, 0, "higher"),
+        ((0.5, 0.51, 0.49, 0.5), 1, 0.2, "better"),
+        ((0.9, 0.91, 0.89, 0.9), 1, 0.2, "too few failures"),
+    ],
+)
+def test_an_availability_is_judged_by_the_ratio_of_downtimes_that_vary_with_the_seed(factors, direction, slack, verdict):
+    base = {seed: 1 - down for seed, down in enumerate((0.01, 0.0005, 0.001, 0.0002))}
+    values = {seed: 1 - factor * (1 - base[seed]) for seed, factor in enumerate(factors)}
+    summary = summarise("availability", values, base, direction, slack)
+    assert summary.verdict == verdict
+    assert summary.ratio == approx(geometric_mean(factors))
+    assert summary.difference == approx((sum(values.values()) - sum(base.values())) / 4)
+
+
+def test_a_rollout_with_half_the_downtime_has_the_better_availability(tmp_path):
+    def roll_out(variant, seed):
+        cluster = kubesim.Cluster(nodes=1, seed=seed)
+        for image in ("web:1", "web:2"):
+            web = builders.deployment("web", 1, image=image)
+            web["spec"]["strategy"] = {"type": "Recreate"}
+            web["spec"]["template"]["metadata"]["annotations"] = {"kubesim.dev/ready-after": f"{variant * 4**seed}s"}
+            cluster.apply(web)
+            cluster.run_for("1d")
+        return cluster.results()
+
+    comparison = Comparison(kubesim.sweep(roll_out, {"variant": {"slow": 100, "fast": 50}}, seeds=3, workers="serial"))
+    assert verdicts(comparison, "fast")["availability"] == verdicts(comparison, "fast")["downtime_seconds"] == "better"
+    comparison.report().write(tmp_path / "report.md")
+    assert " pp, downtime ×0." in (tmp_path / "report.md").read_text()
 
 
 def test_equally_many_jobs_are_not_the_same_jobs():

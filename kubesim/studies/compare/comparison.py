@@ -57,6 +57,7 @@ class Comparison:
         runs: A row per variant and seed, with the run's metrics or its error.
         table: A row per metric and variant: the mean, the mean difference from the baseline with its 95 % interval, and a verdict.
             ``ratio``, ``ratio_low`` and ``ratio_high`` are the geometric mean ratio and its interval, where the verdict rests on them.
+            For ``availability``, they are ratios of the share of the time that is down.
             ``mean_low`` and ``mean_high`` are the interval of the mean itself, and ``varies`` is false if no seed changes the row's values.
             ``detectable`` is how large a difference these seeds would probably have shown.
         recorded: With ``changes``, a row per measure and variant: what was ``recorded``, the ``mean``, ``min`` and ``max`` over the seeds,

@@ -7,7 +7,7 @@ be used, and otherwise that of their difference. If the interval excludes "no ch
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kubesim.results.metrics import describe, is_same
+from kubesim.results.metrics import AVAILABILITY, describe, is_same
 from kubesim.studies.compare.intervals import Interval, mean_interval, ratio_interval
 
 BySeed = dict[int, float]  # the value of one metric for each seed
@@ -67,6 +67,8 @@ def summarise(metric: str, values: BySeed, baseline: BySeed, direction: int, sla
 def _change(metric: str, pairs: Pairs, slack: float) -> Change:
     """Return the intervals of the pairs' difference and ratio, both widened by ``slack``."""
     difference = mean_interval([value - base for value, base in pairs])
+    if metric == AVAILABILITY:  # the ratio and the slack apply to the share of the time that is down
+        pairs = [(1 - value, 1 - base) for value, base in pairs]
     ratio = _usable_ratio(metric, pairs, difference)
     if len(pairs) < 2:  # there are no bounds
         return Change(difference, ratio)
@@ -78,7 +80,7 @@ def _change(metric: str, pairs: Pairs, slack: float) -> Change:
 
 def _usable_ratio(metric: str, pairs: Pairs, difference: Interval) -> Interval:
     """Return the interval of the ratio, or an empty one if the verdict should rest on the difference."""
-    if describe(metric).is_share:  # it is read in percentage points
+    if describe(metric).is_share and metric != AVAILABILITY:  # it is read in percentage points
         return Interval()
     ratio = ratio_interval(pairs)
     # An effect that adds the same amount to small and large values has a steady difference, but ratios that vary too much to show it.
@@ -97,7 +99,8 @@ def _verdict(metric: str, pairs: Pairs, change: Change, direction: int, slack: f
     if ratio.value is None:
         is_clear = difference.excludes(0)
     else:
-        is_clear = ratio.excludes(1) and (ratio.value > 1) == is_higher  # the ratio and the difference must point the same way
+        is_higher_by_ratio = ratio.value < 1 if metric == AVAILABILITY else ratio.value > 1
+        is_clear = ratio.excludes(1) and is_higher_by_ratio == is_higher  # the ratio and the difference must point the same way
     if not is_clear:
         return TOO_FEW_FAILURES if slack else WITHIN_NOISE
     if not direction:

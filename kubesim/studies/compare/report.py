@@ -19,7 +19,7 @@ from kubesim._base.spelling import spell_option
 from kubesim.report import Cell, Section
 from kubesim.report.units import format_count
 from kubesim.results import Table
-from kubesim.results.metrics import describe
+from kubesim.results.metrics import AVAILABILITY, describe
 from kubesim.studies.compare.likeness import NOT_COMPARABLE
 from kubesim.studies.compare.paired import CLEAR, TOO_FEW_FAILURES
 from kubesim.studies.compare.selection import Row, rows_to_show
@@ -31,7 +31,7 @@ COLOURS = {"better": "good", "worse": "bad"}  # the style of a cell, by verdict
 VARIANT_COLUMNS_MAX = 4
 OVERVIEW_METRICS_MAX = 4
 NO_SPREAD = "no spread"  # stands in a cell in place of the confidence interval
-VARYING_OPTIONS = f"{spell_option('--slice')} and {spell_option('--shuffle-nodes')}"
+VARYING_OPTIONS = f"{spell_option('--shuffle-nodes')} and, for a trace, {spell_option('--slice')}"
 NO_SPREAD_NOTE = f'"{NO_SPREAD}": no seed varies this metric, so it has no interval; {VARYING_OPTIONS} vary the input.'
 NEUTRAL_NOTE = (
     '"higher" and "lower" mark a clear difference that is neither a gain nor a loss: the metric has no good direction, '
@@ -123,7 +123,8 @@ def _cell(row: Row) -> Cell:
     if _has_no_spread(row):
         margin = f", {NO_SPREAD}"
     elif row["ratio_low"] is not None:
-        margin = f", ×{_interval(row['ratio_low'], row['ratio_high'])}"
+        subject = "downtime " if row["metric"] == AVAILABILITY else ""
+        margin = f", {subject}×{_interval(row['ratio_low'], row['ratio_high'])}"
     elif row["high"] is not None:
         margin = f" ± {format_value(row['high'] - row['difference'])}"
     sign = "-" if row["difference"] < 0 else "+"
