@@ -61,6 +61,10 @@ class FilterQueries:
     def _framework(self, pod: PodInfo) -> Framework:
         return self._frameworks.get(pod.facts.scheduler_name, self._first)
 
+    def has_users_reserve_refused(self) -> bool:
+        """Return whether a user's Reserve that also runs in dry runs has ever refused a node."""
+        return any(each.user_code.has_refused for each in self._frameworks.values())
+
     def watched_by_users_plugins(self) -> dict[str, set[str]]:
         """Return the API resources that each enabled plugin of the user watches, by the plugin's name."""
         watched = {}

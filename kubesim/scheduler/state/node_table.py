@@ -86,16 +86,20 @@ class _NodeArrays(NamedTuple):
 
 
 class DeviceCounts(Protocol):
-    """The devices of DeviceClasses as resources. ``DeviceInventory`` (plugins/devices) implements and documents this."""
+    """The devices of DeviceClasses as resources. ``DeviceInventory`` (plugins/devices) implements this."""
 
     @property
-    def classes(self) -> Mapping[str, str]: ...
+    def classes(self) -> Mapping[str, str]:
+        """The name of the DeviceClass of each resource."""
 
-    def counts(self, resource: str) -> tuple[Ints, Ints] | None: ...
+    def counts(self, resource: str) -> tuple[Ints, Ints] | None:
+        """Return how many devices of a resource each row has, and how many of those are allocated; None if it is no DeviceClass."""
 
-    def counts_at(self, resource: str, row: int) -> tuple[int, int]: ...
+    def counts_at(self, resource: str, row: int) -> tuple[int, int]:
+        """Like ``counts`` for one row, with zeros for any other resource."""
 
-    def claimed_count(self, pod: PodInfo, resource: str) -> int: ...
+    def claimed_count(self, pod: PodInfo, resource: str) -> int:
+        """Return how many devices of a resource a Pod's unallocated claims ask for by an exact count."""
 
 
 class NodeTable:

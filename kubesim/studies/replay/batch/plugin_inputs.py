@@ -80,7 +80,7 @@ class PluginTrials(SchedulerTrials):
 
     def is_deferred(self, unit: int) -> bool:
         """Return whether a retry may start a blocked unit without any event: at a later time, or on a node that Reserve accepts."""
-        return unit in self._deferred or any(framework.user_code.has_refused for framework in self._engine.frameworks.values())
+        return unit in self._deferred or self._engine.filters.has_users_reserve_refused()
 
     def will_wake_for(self, unit: int, is_submitted: bool) -> bool:
         """Return whether a blocked unit waits for a retry or a sample, after which the queue decides again."""
