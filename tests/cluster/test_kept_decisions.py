@@ -82,6 +82,25 @@ def test_a_decision_on_many_nodes_keeps_the_best_and_counts_the_rest():
         assert answer["note"] == "Of the 100 nodes, the results of 40 were kept."
 
 
+@pytest.mark.slow
+def test_nodes_outside_the_sample_do_not_count_as_unable():
+    config = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "percentageOfNodesToScore": 30}
+    cluster = Cluster(nodes=110, keep_decisions=True, scheduler_config=config)
+    cluster.apply(builders.pod("one"))
+    summary = cluster.run_until_converged().explanation("one").summary()
+    assert "at least 100 of 110 nodes could take it" in summary
+    assert summary.endswith("the scheduler did not try 10 that might have.")
+
+
+def test_a_past_decision_dates_what_it_says_about_rejected_nodes():
+    cluster = Cluster(nodes=2, keep_decisions=True)
+    cluster.parts.scheduler.decisions.keep_only(lambda key: True)  # as ``kubesim explain`` does
+    cluster.cordon("node-1")
+    cluster.run_until_converged().apply(builders.pod("one"))
+    cluster.run_until_converged().uncordon("node-1")
+    assert "As things stood then: The Pod" in str(cluster.run_until_converged().explanation("one").report())
+
+
 def test_a_preemptor_names_its_victims():
     cluster = Cluster(nodes=1, keep_decisions=True)
     cluster.apply(HIGH, builders.pod("low", cpu="5"))

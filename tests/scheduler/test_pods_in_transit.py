@@ -68,6 +68,17 @@ def test_a_pod_that_would_not_fit_even_then_gets_advice():
     assert "lower the request" in blocking_cause(cluster, "new").hint
 
 
+def test_free_room_that_is_kept_for_a_nominated_pod_is_called_so():
+    cluster = Cluster(nodes=1)
+    cluster.apply(HIGH, slow_to_stop("victim", cpu="4"))
+    cluster.run_until_converged().apply(builders.pod("urgent", cpu="7", priorityClassName="high"))
+    cluster.run_for("1m").apply(builders.pod("small", cpu="2"))
+    cluster.run_for("1m")
+    notes = {name: " ".join(str(cluster.explanation(name).report()).split()) for name in ("small", "urgent")}
+    assert "kept for nominated Pods" in notes["small"]
+    assert "kept for nominated Pods" not in notes["urgent"]
+
+
 def test_a_preemptor_waits_for_its_victim_and_keeps_the_room_from_others():
     cluster = Cluster(nodes=1)
     cluster.apply(HIGH, slow_to_stop("victim", cpu="4"))

@@ -20,7 +20,7 @@ from kubesim.scheduler.profile_set import samples_nodes
 from kubesim.scheduler.runtime.answers import Answers
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.runtime.decision import ScheduleResult
-from kubesim.scheduler.runtime.explanation import Explanation
+from kubesim.scheduler.runtime.explanation import NOT_NOMINATED, NOT_SAMPLED, Explanation
 from kubesim.scheduler.state import Ints, PodInfo
 from kubesim.types import Object
 
@@ -28,9 +28,7 @@ if TYPE_CHECKING:
     from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 
 KEPT_NODES_MAX = 20  # of the best nodes of a decision, and of its rejected ones
-# Why a node that no filter is known to have rejected was not scored.
-NOT_NOMINATED = ("nominatedNodeName", Rejection(UNRESOLVABLE, ("not tried, because the Pod fit on its nominated node",)))
-NOT_SAMPLED = ("percentageOfNodesToScore", Rejection(UNRESOLVABLE, ("not tried, because the search had found enough nodes",)))
+# Why a node that was tried, and that no filter is known to have rejected, was not scored.
 CUSTOM_FILTER = ("Filter", Rejection(UNRESOLVABLE, ("rejected by a custom plugin",)))
 
 
