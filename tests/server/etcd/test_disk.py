@@ -2,6 +2,7 @@
 
 import errno
 import os
+import resource
 from collections.abc import Callable
 from pathlib import Path
 from queue import Queue
@@ -262,6 +263,22 @@ def test_the_child_that_writes_a_snapshot_holds_nothing_of_the_member(bench, mon
     download.write_text("the user's")
     reopened(bench)
     assert list(bench.directory.path.rglob("*.part")) == [download]
+
+
+def test_a_member_without_a_free_descriptor_still_saves_a_snapshot(bench, monkeypatch) -> None:
+    monkeypatch.setattr(disk_module, "LOG_BYTES_MIN", 1)
+    bench.write(entry(1, 500))
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    first_free = os.dup(0)
+    os.close(first_free)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (first_free, limits[1]))
+    try:
+        bench.disk.save_snapshot(1, lambda: snapshot(1), keep_count=0)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    while bench.disk._child is not None:
+        bench.loop.pass_time()
+    assert [index for index, _ in bench.directory.snapshots()] == [1]
 
 
 def test_what_earlier_lives_wrote_counts_for_the_next_snapshot(bench, monkeypatch) -> None:
