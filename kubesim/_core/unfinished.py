@@ -1,4 +1,4 @@
-"""Explains a missing compiled module. ``make run`` builds in two halves, and may have been interrupted between them."""
+"""Explain a missing compiled module. ``make run`` builds in two halves, and may have been interrupted between them."""
 
 from pathlib import Path
 

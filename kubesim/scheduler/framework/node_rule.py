@@ -1,7 +1,8 @@
 """``NodeRule``: decide when to record a ``ScalarPlugin``'s ``filter_node`` or ``score_node``, and use its formulas in place of calls.
 
-A path is recorded once the rows without a formula have cost as much as a recording does. Each recording that does not pay makes the next
-wait longer. So a method without a formula loses a few recordings in a whole run.
+A *path* is one way through the method's branches, and has one formula. A row (node) that no formula serves is *open*, and gets a plain
+call. Another path is recorded once those calls have cost as much as a recording does. After a recording that fails, or whose formula is
+dropped early, the wait is longer. So a method that can have no formula is recorded only a few times in a whole run.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,18 +20,18 @@ if TYPE_CHECKING:
 
 ROWS_MIN = 24  # for fewer rows, plain calls are faster than a formula
 RECORDING_COST = 1024  # in plain calls
-PAUSE_FACTOR = 4
-KINDS_MAX = 32  # of Pods, by the names of their requests
+PAUSE_FACTOR = 4  # each failure multiplies the wait for the next recording by this
+KINDS_MAX = 32  # Pods that request the same resources are of one kind, and share formulas
 ROW_STRIDE = 7919  # a prime, so that each recording begins at another of the open rows
 OTHER_REQUEST_FIELDS = frozenset(("initContainers", "resources", "overhead"))  # a *plain* Pod has requests only in its containers
 Results = tuple[Any, list[Any]]  # the array of all rows' results, and a list with a result of each type in it
 
 
 class NodeRule:
-    """One method of one plugin. _core/formula/path_formulas.pyx defines *paths* and *open* rows.
+    """The formulas of one method of one plugin. _core/formula/path_formulas.pyx runs them.
 
     Attributes:
-        formula_count: The uses in which formulas have replaced calls.
+        formula_count: How often ``results`` has used formulas in place of calls.
         replaced_count: The number of those calls.
         no_formula_reason: Why the last recording that failed has given no formula, or "".
     """
@@ -40,7 +41,7 @@ class NodeRule:
         self._method: object = None
         self._formulas_by_names: dict[tuple[str, ...], PathFormulas] = {}
         self._open_count = 0  # the rows that were left open since the last recording
-        self._open_count_max = RECORDING_COST
+        self._open_count_max = RECORDING_COST  # the next recording is due at this count
         self._recording_count = 0
         self._paid_count = 0  # ``replaced_count`` will have paid for the present formulas at this number
         self.formula_count = self.replaced_count = 0
@@ -52,7 +53,7 @@ class NodeRule:
     def results(
         self, method: object, call: Callable[[list[int]], list[Any]], pod: Object, table: NodeTable, rows_K: Ints
     ) -> Results | None:
-        """Return what ``call``, the loop of plain calls of ``method``, would give for some rows. Return None if it is to get them all."""
+        """Return what ``call``, the loop of plain calls of ``method``, would give for some rows, or None if there is no formula."""
         if not self._formulas_by_names and self._open_count + len(rows_K) < self._open_count_max:
             self._open_count += len(rows_K)
             return None
@@ -70,7 +71,7 @@ class NodeRule:
             elif not self._formulas_by_names:
                 return None
         self._open_count += found.open_count
-        if formulas.is_empty:  # so that a method without any formula takes the first exit
+        if formulas.is_empty:  # without an entry, the first test above ends the next call at once
             del self._formulas_by_names[names]
             return None
         try:
@@ -82,6 +83,7 @@ class NodeRule:
                 self._drop("its formula gives other results than a plain call", is_for_good=True)
 
     def _formulas_for(self, method: object, names: tuple[str, ...]) -> "PathFormulas | None":
+        """Return the valid formulas, perhaps none yet, for the Pods that request these resources. Return None if they can have none."""
         formulas = self._formulas_by_names.get(names)
         if method is not self._method or not (formulas is None or formulas.hold()):
             if self._formulas_by_names:
@@ -119,12 +121,14 @@ class NodeRule:
         return True
 
     def _pause(self, reason: str) -> bool:
+        """Put off the next recording. Returns False, which is the result of a ``_record`` that has failed."""
         self.no_formula_reason = reason
         self._open_count = 0
         self._open_count_max *= PAUSE_FACTOR
         return False
 
     def _drop(self, reason: str, is_for_good: bool = False) -> None:
+        """Forget all formulas. If they have saved more than their recordings have cost, the wait for new ones is short again."""
         self._formulas_by_names.clear()
         self._pause(reason)
         if is_for_good:

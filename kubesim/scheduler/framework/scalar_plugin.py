@@ -118,7 +118,7 @@ class ScalarPlugin(Plugin):
         pod, view = self.__last_view
         if pod is None or state is not view:  # a subclass's ``pre_filter`` or ``pre_score`` has prepared something else
             return None
-        return rule.results(method, partial(loop, self.table, method, state), pod, self.table, rows_K)
+        return rule.results(method, partial(loop, self.table, method, state), pod, self.table, np.asarray(rows_K, np.int64))
 
     def _kubesim_has_ignored_pods(self) -> bool:
         """Return whether all results of the filter so far have come from ``filter_node``, without a look at the Pods on a node."""
