@@ -3,6 +3,7 @@
 import copy
 import math
 import sys
+from fractions import Fraction
 from unittest import mock
 
 import pytest
@@ -16,6 +17,8 @@ from kubesim.testing import builders
 NODE_COUNT = 30
 POD_COUNT = 6
 ZERO = 0
+SCARCE = {"gpu"}
+HALF = Fraction(1, 2)
 
 
 @pytest.fixture(autouse=True)
@@ -57,6 +60,8 @@ RECORDED = {
     "branches": lambda self, pod, node: 0 if share(pod, node) < 0.8 else max(0, min(100, 90 * share(pod, node))),
     "arguments": lambda self, pod, node: self.arguments.get("factor", 70) * share(pod, node),
     "a check for 0": lambda self, pod, node: share(pod, node) / node.allocatable("gpu") if node.allocatable("gpu") else 0,
+    "a loop": lambda self, pod, node: sum(node.free(name) / node.allocatable(name) for name in pod_requests(pod["spec"])),
+    "in a set": lambda self, pod, node: share(pod, node) + len([name for name in ("cpu", "gpu") if name in SCARCE and node.free(name)]),
 }
 REFUSED = {
     "node.labels": lambda self, pod, node: share(pod, node) + len(node.labels),
@@ -79,6 +84,33 @@ def test_the_routes_say_why_there_is_no_formula(reason):
     work = work_of(plugin_of(score_node=REFUSED[reason]))
     assert work.formula_choices == 0
     assert work.no_formula_reason.startswith(reason)
+
+
+@pytest.mark.parametrize(
+    ("reason", "method"),
+    [
+        ("this use of SCARCE", lambda self, pod, node: share(pod, node) + len({"cpu", "gpu"} & SCARCE)),
+        ("this use of SCARCE", lambda self, pod, node: share(pod, node) + ({"gpu"} <= SCARCE)),
+        ("this use of HALF", lambda self, pod, node: share(pod, node) + float(3 * HALF)),
+    ],
+)
+def test_an_operator_on_a_setting_is_named_with_its_line(reason, method):
+    work = work_of(plugin_of(score_node=method))
+    assert work.no_formula_reason == f"{reason} at test_recorded_plugins.py:{method.__code__.co_firstlineno}"
+
+
+def test_an_exception_is_named_with_its_line():
+    def score_node(self, pod, node):
+        return 1 / node.allocatable("gpu")
+
+    plugin = plugin_of(score_node=score_node, filter_node=lambda self, pod, node: None if node.free("gpu") else "no GPU")
+    place = f"test_recorded_plugins.py:{score_node.__code__.co_firstlineno + 1}"
+    assert work_of(plugin, node_count=60).no_formula_reason == f"an exception for some node (ZeroDivisionError) at {place}"
+
+
+def test_a_plugin_that_normalizes_gets_a_formula():
+    plugin = plugin_of(score_node=RECORDED["integers"], normalize=lambda self, state, scores: scores % 7)
+    assert work_of(plugin).formula_choices == POD_COUNT
 
 
 def test_a_filter_gets_a_formula_for_each_reason():

@@ -23,7 +23,8 @@ class PluginWork:
 
     Attributes:
         filtered_nodes: The mean number of nodes on which its filter ran, per scheduling attempt of the profiles that have the plugin.
-            That includes the calls that explain a rejection, and those that check cached results.
+            That includes the calls that explain a rejection, and those that check cached results. It also includes the nodes
+            for which a formula has replaced the call.
         scored_nodes: The same for its score.
         signature_fields: The fields of the Pod that its signature consists of, such as ``"metadata.labels.team"``. ``"*"`` is the
             whole Pod. None if the plugin defines ``signature`` itself, or shares no results.

@@ -75,6 +75,8 @@ class Proxy:
 
     # Any protocol that is missing here raises TypeError, which ends the call too.
     __setattr__ = __delattr__ = __bool__ = __eq__ = __hash__ = __repr__ = __len__ = __getitem__ = _refuse
+    __and__ = __rand__ = __or__ = __ror__ = __xor__ = __rxor__ = __sub__ = __rsub__ = __lt__ = __le__ = __gt__ = __ge__ = _refuse
+    __add__ = __radd__ = __mul__ = __rmul__ = __truediv__ = __rtruediv__ = __floordiv__ = __rfloordiv__ = _refuse
 
 
 parts_of = vars(Proxy)["parts"].__get__

@@ -21,7 +21,7 @@ from kubesim.interruptions import raise_if_interruption
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.framework.formulas.isolation import Isolation, Proxy, parts_of
 from kubesim.scheduler.framework.formulas.operations import ON_INTEGERS
-from kubesim.scheduler.framework.formulas.recording import Recording
+from kubesim.scheduler.framework.formulas.recording import Recording, place_of
 from kubesim.scheduler.framework.formulas.symbols import ARITHMETIC, COMPARING, Symbol
 from kubesim.scheduler.framework.formulas.terms import Term
 from kubesim.scheduler.framework.formulas.values import constant_of, real
@@ -119,7 +119,8 @@ class NodeIsolation(Isolation):
             return super().call(function, arguments)
         except Exception as error:
             raise_if_interruption(error)
-            self.refuse(self.recording.refusal or f"an exception for some node ({type(error).__name__})")
+            self.recording.refusal = self.recording.refusal or f"an exception for some node ({type(error).__name__}){place_of(error)}"
+            self.refuse(self.recording.refusal)
 
     def term_of(self, answer: Any) -> Term:
         """Return the term of what the method has returned. It is NaN outside the guard, which is then cleared."""

@@ -1,11 +1,12 @@
 """``Recording`` has what one call of a function with symbols has shown."""
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial, reduce
 from math import inf, nan
 from pathlib import PurePath
-from traceback import walk_stack
+from traceback import walk_stack, walk_tb
+from types import FrameType
 from typing import Any, NoReturn
 from weakref import ref
 
@@ -185,7 +186,16 @@ class Recording:
 
 def _place_in_function() -> str:
     """Return the line of the user's code that runs now, or "" if the function has returned."""
-    for frame, line_number in walk_stack(sys._getframe()):
+    return _first_place(walk_stack(sys._getframe()))
+
+
+def place_of(error: Exception) -> str:
+    """Return the line of the user's code at which an error was raised, or ""."""
+    return _first_place(reversed(list(walk_tb(error.__traceback__))))
+
+
+def _first_place(frames: Iterable[tuple[FrameType, int]]) -> str:
+    for frame, line_number in frames:
         module = frame.f_globals.get("__name__", "")
         if module.endswith(".recorder") and frame.f_code.co_name == "_complete":
             break
