@@ -68,6 +68,7 @@ REFUSED = {
     "node.pods": lambda self, pod, node: share(pod, node) + len(node.pods),
     "the Pod's metadata": lambda self, pod, node: share(pod, node) + len(pod["metadata"]["name"]),
     "a call of print": lambda self, pod, node: print(end="") or share(pod, node),
+    "an integer that no float can hold at": lambda self, pod, node: min(node.free("gpu"), sys.maxsize),
     "`is` in <lambda>": lambda self, pod, node: share(pod, node) + (node.free("gpu") is ZERO),
 }
 
@@ -151,6 +152,13 @@ def test_a_subclass_keeps_its_filter_row():
     members = {"filter_node": lambda self, pod, node: None, "rejection": lambda self, state, code: Rejection(UNSCHEDULABLE, ("odd",))}
     plugin = plugin_of(pre_filter=lambda self, pod: Prepared(pod.obj), filter_row=lambda self, state, row: row % 2, **members)
     assert {int(name[1:]) % 2 for name, _ in scheduled(plugin)[1]} == {0}
+
+
+def test_a_subclass_may_pass_rows_of_another_integer_type():
+    def score(self, state, rows):
+        return ScalarPlugin.score(self, state, self.table.index(rows).astype("int32"))
+
+    assert work_of(plugin_of(score=score, score_node=RECORDED["integers"])).formula_choices == POD_COUNT
 
 
 def test_a_patched_view_gets_every_call():

@@ -1,7 +1,8 @@
 """Call the copy of a ``ScalarPlugin``'s ``filter_node`` or ``score_node`` for one node, which records one *path* through its branches.
 
 ``node.free``, ``node.allocatable`` and ``pod_requests`` give symbols of Python's integers. Any other use of the Pod or the node is a
-refusal. A branch on such a symbol adds to the guard, which here differs by node.
+refusal: the path gets no formula. Each branch on a symbol adds its condition to the *guard*, which is true for the nodes that take this
+path. isolation.py describes the copy.
 """
 
 import dis
@@ -21,16 +22,16 @@ from kubesim.interruptions import raise_if_interruption
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.framework.formulas.isolation import Isolation, Proxy, parts_of
 from kubesim.scheduler.framework.formulas.operations import ON_INTEGERS
-from kubesim.scheduler.framework.formulas.recording import Recording, place_of
+from kubesim.scheduler.framework.formulas.recording import NotRecorded, Recording, place_of
 from kubesim.scheduler.framework.formulas.symbols import ARITHMETIC, COMPARING, Symbol
 from kubesim.scheduler.framework.formulas.terms import Term
 from kubesim.scheduler.framework.formulas.values import constant_of, real
 
 NUMBERS = (int, float, bool, np.float64, np.int64, np.bool_)
-# numpy's other loops may round a single number otherwise than an array.
+# In its other operations, numpy may round a single number differently from an array.
 EXACT_OPERATIONS = ON_INTEGERS | {*COMPARING.values(), *ARITHMETIC.values(), "astype", "positive", "square"} - {"power"}
-EXPONENTS = range(1, 5)  # of an integer
-SHIFTS = range(53)
+EXPONENTS = range(1, 5)  # these powers of an integer are recorded as products
+SHIFTS = range(53)  # ``>>`` by these is recorded as a floor division
 
 
 class NodeSymbol(Symbol):
@@ -55,7 +56,7 @@ class NodeSymbol(Symbol):
         return self._call_for_each_node(pow, *operands)
 
     def _call_for_each_node(self, function: Callable[..., Any], *operands: Any) -> Any:
-        """Return the result of a built-in function of one or two floats. The formula calls it too, since nothing else has its bits."""
+        """Return the result of a built-in function of one or two floats. The formula calls it too, as numpy may round otherwise."""
         recording = self._recording
         self._check_state()
         terms = [self._terms_of(each, 0.0)[0] for each in operands]
@@ -64,7 +65,7 @@ class NodeSymbol(Symbol):
         if type(result) is not float or any(term.has_unsure_zero for term in terms):
             recording.stop(f"this use of {getattr(function, 'func', function).__name__}")
         term = recording.graph("sqrt", *terms) if function is math.sqrt else recording.graph("call", *terms, detail=function)
-        recording.require_finite(term)  # Python raises for the others
+        recording.require_finite(term)  # a plain call may raise where the formula has inf or NaN
         return self._new([term], result)
 
     def _whole(self, operation: str, function: Callable[[Any], int]) -> Any:
@@ -101,7 +102,7 @@ Mapping.register(MappingProxy)  # so that ``match`` asks for its length
 
 
 class NodeIsolation(Isolation):
-    """The call for one Pod's ``requests``, and one ``NodeView``."""
+    """One call of a method's copy, for a Pod with these ``requests`` and for one ``NodeView``."""
 
     def __init__(self, recording: Recording, requests: Mapping[str, int], node: Any) -> None:
         super().__init__(recording)
@@ -119,11 +120,12 @@ class NodeIsolation(Isolation):
             return super().call(function, arguments)
         except Exception as error:
             raise_if_interruption(error)
-            self.recording.refusal = self.recording.refusal or f"an exception for some node ({type(error).__name__}){place_of(error)}"
+            cause = str(error) if isinstance(error, NotRecorded) else f"an exception for some node ({type(error).__name__})"
+            self.recording.refusal = self.recording.refusal or cause + place_of(error)
             self.refuse(self.recording.refusal)
 
     def term_of(self, answer: Any) -> Term:
-        """Return the term of what the method has returned. It is NaN outside the guard, which is then cleared."""
+        """Return the term of what the method has returned. It is NaN for the nodes that fail the guard, and replaces that."""
         recording = self.recording
         graph = recording.graph
         if type(answer) is NodeSymbol:
@@ -203,12 +205,14 @@ class NodeIsolation(Isolation):
 
 
 def _as_int(*arguments: Any, **options: Any) -> Any:
+    """Stand in for a call of ``int``. A symbol's own ``__int__`` must return a real one."""
     if len(arguments) == 1 and not options and type(arguments[0]) is NodeSymbol:
         return arguments[0]._apply("astype", int, arguments[0])
     return int(*arguments, **options)
 
 
 def _math(original: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    """Stand in for a function of ``math``."""
     symbol = next((each for each in arguments if type(each) is NodeSymbol), None)
     return original(*arguments, **options) if symbol is None or options else symbol._call_for_each_node(original, *arguments)
 
@@ -221,6 +225,7 @@ def _extreme(original: Callable[..., Any], *arguments: Any, **options: Any) -> A
 
 
 def _better(original: Callable[..., Any], best: Any, other: Any) -> Any:
+    """Return the ``min`` or ``max`` of two values. As in Python, the first wins a tie."""
     symbol = best if type(best) is NodeSymbol else other
     if type(symbol) is not NodeSymbol or type(real(best)) is not type(real(other)):
         return original(best, other)
