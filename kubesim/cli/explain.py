@@ -67,19 +67,16 @@ def explain(
             pod = f"{simulation.namespace}/{pod}"
         namespace, name = _find_pod(cluster, pod)
         stored = cluster.get("Pod", name, namespace)
-        decisions = cluster.parts.scheduler.decisions
-        # Which of several Pods POD means is known only now. The run is deterministic, so another one can keep that Pod's decision.
-        if decisions and f"{namespace}/{name}" in decisions.passed_over and stored["spec"].get("nodeName") and not decisions.of(stored):
+        # Which of several Pods POD means is known only now. An equal run can keep that Pod's decision.
+        if _was_passed_over(cluster, stored) and not _runs_users_code(cluster):
             cluster = simulation.repeat(cluster, contents, cluster.config.seed, pod=f"{namespace}/{name}")
-            namespace, name = _find_pod(cluster, pod)
-            stored = cluster.get("Pod", name, namespace)
         scheduler = stored["spec"]["schedulerName"]
         if scheduler not in cluster.parts.scheduler.engine.profile_set:
             raise BadInput(f'Pod {namespace}/{name} names the scheduler "{scheduler}", which no profile has; see --scheduler-config')
         autoscaler_details = why_no_node(cluster.autoscaler, stored)
         with infrequent_gc():  # avoid a full garbage collection during the command
             started = time.perf_counter()
-            explanation = cluster.explanation(name, namespace)
+            explanation = _explanation_with(cluster, stored, [each for each in (node, versus) if each])
             details = explanation.as_dict() if as_json else None
             seconds = time.perf_counter() - started
         document = explanation.report(top, node, versus)
@@ -103,6 +100,30 @@ def explain(
         print_report(document.answer, document.sections, headings=True)
         click.echo(f"\nKubernetes {version}.")
     write_report(report, document)
+
+
+def _was_passed_over(cluster: Any, pod: Any) -> bool:
+    """Return whether the Pod has a node, but the decision about another matching Pod was kept in place of its own."""
+    decisions = cluster.parts.scheduler.decisions
+    key = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+    return bool(decisions and key in decisions.matched_keys and pod["spec"].get("nodeName") and not decisions.of(pod))
+
+
+def _runs_users_code(cluster: Any) -> bool:
+    """Such code may keep state, so that a second run would place the Pods elsewhere."""
+    return cluster.parts.scheduler.engine.profile_set.has_custom_plugins or cluster.config.score is not None
+
+
+def _explanation_with(cluster: Any, pod: Any, nodes: list[str]) -> Any:
+    """Return the Pod's kept decision. If one of ``nodes`` did not exist then, explain the Pod as if it arrived now."""
+    metadata = pod["metadata"]
+    explanation = cluster.explanation(metadata["name"], metadata["namespace"])
+    if explanation.as_of == "decision" and (later := [each for each in nodes if each not in explanation._position_of]):
+        cluster.parts.scheduler.decisions.drop(metadata["uid"])
+        explanation = cluster.explanation(metadata["name"], metadata["namespace"])
+        if explanation.node_count:
+            explanation.note = f"The node {later[0]} came after the decision, so the Pod is explained as if it arrived now."
+    return explanation
 
 
 def _explain_node(details: dict[str, Any], as_json: bool, report: str | None) -> None:

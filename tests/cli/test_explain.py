@@ -120,3 +120,26 @@ def test_a_prefix_gets_a_decision_although_an_earlier_pod_has_that_prefix_too(tm
     found = json.loads(capsys.readouterr().out)
     assert found["pod"].startswith("default/web-z-")
     assert found["as_of"] == "decision"
+
+
+@pytest.mark.slow
+def test_a_score_that_keeps_state_is_not_run_twice(tmp_path, capsys):
+    path, rule = tmp_path / "both.json", tmp_path / "in_turn.py"
+    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [job("web-a", 1), builders.pod("web-z")]}))
+    rule.write_text("turns = iter(range(9))\ndef score(pod, nodes):\n    turn = next(turns)\n    return [i == turn for i in range(9)]\n")
+    assert main(["explain", "web", str(path), "--nodes", "9", "--score", f"{rule}:score", "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert found["node"] in ("node-1", "node-2")
+    assert found["as_of"] == "now"
+
+
+@pytest.mark.slow
+def test_a_node_that_came_after_the_decision_is_compared_as_of_now(tmp_path, capsys):
+    path = tmp_path / "pods.json"
+    path.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [builders.pod(name, cpu="5") for name in "ab"]}))
+    command = ["explain", "a", str(path), "--nodes", "1", "--autoscaler", "cluster-autoscaler", "--json", "--versus"]
+    assert main([*command, "8cpu-32gi-00001"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert found["why"].startswith("8cpu-32gi-00001 is rejected by NodeResourcesFit")
+    assert found["note"].startswith("The node 8cpu-32gi-00001 came after the decision")
+    assert main([*command, "mistyped"]) == 2

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim import Cluster
+from kubesim import Cluster, per_node
 from kubesim.scheduler import ScalarPlugin
 from kubesim.testing import builders
 
@@ -127,6 +127,49 @@ def test_a_users_plugin_has_its_reasons_and_scores():
         "node-1": ("Picky", ("node(s) were first",))
     }
     assert {name: scores["Picky"] for name, scores in answer["scores"].items()} == {"node-2": 2, "node-3": 3}
+
+
+@pytest.mark.slow
+def test_a_cached_score_gets_no_further_call_and_has_its_scores_kept():
+    def run(keep_decisions):
+        calls = []
+
+        @per_node
+        def emptiest(pod, nodes):
+            calls.append(len(nodes))
+            return list(nodes.free("cpu"))
+
+        cluster = Cluster(nodes=5, keep_decisions=keep_decisions, score=emptiest)
+        for index in range(40):
+            cluster.apply(builders.pod(f"p{index}", cpu="500m"))
+            cluster.run_for("1s")
+        return cluster, calls
+
+    cluster, calls = run(keep_decisions=True)
+    assert calls == run(keep_decisions=False)[1]
+    for index in range(40):
+        rounds, ahead = divmod(index, 5)
+        free = 8000 - 500 * rounds
+        assert sorted(cluster.explain(f"p{index}")["totals"].values()) == [free - 500] * ahead + [free] * (5 - ahead)
+
+
+@pytest.mark.slow
+def test_a_users_filter_has_its_reason_where_only_a_nominated_pod_is_in_the_way():
+    class AvoidUrgent(ScalarPlugin):
+        name = "AvoidUrgent"
+
+        def filter_node(self, pod, node):
+            return "node(s) had the urgent Pod" if any(each["metadata"]["name"] == "urgent" for each in node.pods) else None
+
+    cluster = Cluster([builders.node("large"), builders.node("small", cpu=1)], keep_decisions=True, scheduler_plugins=[AvoidUrgent])
+    low = builders.pod("low", cpu="3.5", terminationGracePeriodSeconds=7200, memory="20Gi")
+    low["metadata"]["annotations"] = {"kubesim.dev/stop-delay": "never"}
+    for pod in (low, builders.pod("urgent", cpu="2", memory="20Gi", priorityClassName="high"), builders.pod("last", memory=0)):
+        cluster.apply(HIGH, pod)
+        cluster.run_for("1m")
+    assert cluster.get("Pod", "urgent")["status"]["nominatedNodeName"] == "large"
+    plugin, rejection = cluster.explain("last")["rejected"]["large"]
+    assert (plugin, rejection.reasons) == ("AvoidUrgent", ("node(s) had the urgent Pod",))
 
 
 @pytest.mark.slow

@@ -12,6 +12,8 @@ cdef class CachingScorer(Scorer):
     cdef int64_t choice_count
     cdef int64_t next_audit       # the value of that count at the next audit
     cdef bint has_seen_rounding   # whether an audit has found scores that differ a little
+    cdef bint reports_scores      # whether each choice sets ``assumed_K``, and not only an audited one
+    cdef object assumed_K         # the scores that the shortcuts have given the rows of that choice
     cdef Py_ssize_t column_count  # how many resources the function had read at the last ``discard_all``; NOT_READ before that
     cdef Py_ssize_t gpu_width     # likewise the width of ``gpu_free``; 0 if the function has not read that
 

@@ -98,8 +98,11 @@ cdef class CachingScorer(Scorer):
         else:
             mark_best_kept(self, kept, best_B)
         add_equals_of_samples(self, rows_B, best_B)
-        if self.is_audit_due():
-            audit(self, self.unpack(scores_K, self.distinct_B, NULL) if kept is None else kept.scores_N, rows_B, count)
+        cdef bint is_audited = self.is_audit_due()
+        if is_audited or self.reports_scores:
+            set_assumed(self, self.unpack(scores_K, self.distinct_B, NULL) if kept is None else kept.scores_N, rows_B, count)
+        if is_audited:
+            self.compare_with_call(self.assumed_K, rows_B, count)
 
     cdef object score_rows(self, const uint64_t *rows_B, Py_ssize_t count):
         """Like ``call``, but a subclass may compute the scores in another way."""
@@ -313,14 +316,11 @@ cdef void mark_best_kept(CachingScorer scorer, KeptScores kept, uint64_t *best_B
     inputs.kernels.keep_at_least(best_B, kept.scores_N, highest, inputs.block_count)
 
 
-# ---- audits --------------------------------------------------------------------------------------------------------------------------
+# ---- both shortcuts ------------------------------------------------------------------------------------------------------------------
 
 
-cdef int audit(CachingScorer scorer, const double *scores_N, const uint64_t *rows_B, Py_ssize_t count) except -1:
-    """Raise PluginError unless a plain call gives all of ``rows_B`` the scores that the shortcuts have assumed.
-
-    ``scores_N`` has those of ``distinct_B``.
-    """
+cdef int set_assumed(CachingScorer scorer, const double *scores_N, const uint64_t *rows_B, Py_ssize_t count) except -1:
+    """Set ``assumed_K`` to the scores of all of ``rows_B``. ``scores_N`` has those of ``distinct_B``."""
     cdef Py_ssize_t sample_by_size[SIZES_MAX]
     cdef Py_ssize_t block, row
     cdef Py_ssize_t position = 0
@@ -328,11 +328,10 @@ cdef int audit(CachingScorer scorer, const double *scores_N, const uint64_t *row
     for row in scorer.samples[: scorer.sample_count]:
         sample_by_size[scorer.size_N[row]] = row
     cdef double *assumed
-    assumed_K = scorer.inputs.arrays.empty(count, &assumed)
+    scorer.assumed_K = scorer.inputs.arrays.empty(count, &assumed)
     for block in range(scorer.inputs.block_count):
         rows = rows_B[block]
         while rows:
             row = take_row(&rows, block)
             assumed[position] = scores_N[sample_by_size[scorer.size_N[row]] if has_row(scorer.empty_B, row) else row]
             position += 1
-    scorer.compare_with_call(assumed_K, rows_B, count)

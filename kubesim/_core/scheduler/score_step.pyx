@@ -15,8 +15,8 @@ from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.reading cimport DEVICES
 from kubesim._core.scheduler.resources cimport ResourceScores
 from kubesim._core.scheduler.scan cimport Scan, Step
+from kubesim._core.scheduler.score_cache cimport CachingScorer
 from kubesim._core.scheduler.score_inputs cimport Amount, ScoreColumn, ScoreInputs
-from kubesim._core.scheduler.scorer cimport Scorer
 
 cdef enum:  # the values of ``ScoreColumn.index`` that are no column of the table
     ABSENT = -1  # no node has the resource, and no Pod requests it
@@ -121,7 +121,7 @@ cdef class ScoreStep(Step):
     cdef public object on_scores  # None, or a function that gets the rows of each choice, and their scores
     cdef object table, user_code
     cdef const Kernels *kernels
-    cdef Scorer scorer        # None until the first Pod
+    cdef CachingScorer scorer  # None until the first Pod
     cdef TableInputs inputs   # those of ``scorer``
     cdef PodInfo pod          # the Pod of the next ``apply``
     cdef int64_t earlier_scored_count  # of the scorers that a growing table has replaced
@@ -161,6 +161,7 @@ cdef class ScoreStep(Step):
         begin(self, self.pod)
         clear_rows(self.rows_B, self.inputs.block_count)
         copy_rows(self.rows_B, scan.feasible, scan.block_count)
+        self.scorer.reports_scores = self.on_scores is not None
         self.scorer.choose(self.rows_B, self.best_B)
         copy_rows(scan.feasible, self.best_B, scan.block_count)
         if self.on_scores is not None:
@@ -202,9 +203,8 @@ cdef int report_scores(ScoreStep step) except -1:
     """Pass the scores of the choice that was just made to ``on_scores``."""
     cdef list rows = step.scorer.rows_of(step.rows_B)
     scores_K = step.scorer.last_scores
-    if scores_K is None and len(rows) > 1:  # a cache or a formula has chosen, so a further call has no effect
-        scores_K = step.scorer.call(step.rows_B, len(rows))
-        step.scorer.scored_count -= len(rows)
+    if scores_K is None and len(rows) > 1:  # a cache or a formula has chosen
+        scores_K = step.scorer.assumed_K
     step.on_scores(rows, scores_K)
 
 

@@ -1,7 +1,7 @@
 """Keep the explanation of each scheduling decision, for the option ``keep_decisions``.
 
-The scheduler decides as it always does. Right afterwards, and before the Pod counts on its node, the built-in plugins run again in numpy,
-which gives each one's result. The users' code is not called again: its ``Answers`` were noted during the attempt.
+The scheduler decides as it always does, and that yields only a node. To get each plugin's result, the built-in plugins run again right
+afterwards, before the Pod counts on its node. The users' code is not called again: its ``Answers`` were noted during the attempt.
 """
 
 from collections.abc import Callable, Container
@@ -27,26 +27,29 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 
-KEPT_NODES_MAX = 20  # of the best nodes of a decision, and of its rejected ones
+KEPT_NODES_MAX = 20  # a decision keeps so many of its best nodes, and as many rejected ones
 # Why a node that was tried, and that no filter is known to have rejected, was not scored.
 CUSTOM_FILTER = ("Filter", Rejection(UNRESOLVABLE, ("rejected by a custom plugin",)))
 
 
 class KeptDecisions:
-    """The decisions about the Pods that exist, by uid. They outlast a scheduler's process.
+    """The decisions about the Pods that exist, by uid. A scheduler that restarts takes them over.
 
     Attributes:
-        passed_over: After ``keep_only``, the keys of the matching Pods whose decisions were not kept.
+        matched_keys: After ``keep_only``, the keys of the matching Pods that were scheduled. Only one of them has its decision.
     """
 
     def __init__(self) -> None:
         self._explanations: dict[str, Explanation] = {}
-        self._victims: dict[str, dict[str, str]] = {}  # by the preemptor: each victim's node, by its key
+        self._victims: dict[str, dict[str, str]] = {}  # the preemptor's uid -> a victim's key -> its node
         self._is_asked_for: Callable[[str], bool] | None = None
-        self.passed_over: set[str] = set()
+        self.matched_keys: set[str] = set()
 
     def keep_only(self, is_asked_for: Callable[[str], bool]) -> None:
-        """From now on keep one further decision, with all its nodes: that of the first by key of the Pods whose keys pass this test."""
+        """From now on keep a single decision, but with all its nodes.
+
+        ``is_asked_for`` tests a Pod's key, "namespace/name". If several Pods match, the alphabetically first one is kept.
+        """
         self._is_asked_for = is_asked_for
         self._explanations = {uid: each for uid, each in self._explanations.items() if is_asked_for(each.pod)}
 
@@ -60,13 +63,13 @@ class KeptDecisions:
         return explanation
 
     def add(self, pod: PodInfo, explain: Callable[[int | None], Explanation]) -> None:
-        """Keep a decision, if it is wanted. ``explain`` gets the limit on its nodes."""
+        """Keep a decision, if it is wanted. ``explain(nodes_max)`` builds its explanation; None means all nodes."""
         self._explanations.pop(pod.uid, None)
         if self._is_asked_for is None:
             self._explanations[pod.uid] = explain(KEPT_NODES_MAX)
         elif self._is_asked_for(pod.key):
             keys = [each.pod for each in self._explanations.values()]
-            self.passed_over.update(keys, [pod.key])
+            self.matched_keys.update(keys, [pod.key])
             if all(pod.key < key for key in keys):
                 self._explanations = {pod.uid: explain(None)}
 
@@ -76,7 +79,7 @@ class KeptDecisions:
             self._victims.setdefault(preemptor.uid, {})[victim.key] = node_name
 
     def drop(self, uid: str) -> None:
-        """Forget a deleted Pod."""
+        """Forget a Pod."""
         self._explanations.pop(uid, None)
         self._victims.pop(uid, None)
 
@@ -88,7 +91,11 @@ class KeptDecisions:
 
 
 class KeepingCalls(LoopCalls):
-    """Takes the place of a loop's ``engine.loop_calls``, and adds each decision to ``decisions``, also those of the compiled loop."""
+    """Takes the place of a loop's ``engine.loop_calls``, and adds each decision to ``decisions``.
+
+    A Pod gets its node in one of three ways: from ``decide``, from a compiled attempt (``_attempt_compiled``), or together with equal
+    Pods from ``place_run`` (``_assumer``).
+    """
 
     def __init__(self, loop: "SchedulingLoop", decisions: KeptDecisions) -> None:
         super().__init__(loop.engine, loop.engine.profile_set)
@@ -101,10 +108,10 @@ class KeepingCalls(LoopCalls):
             framework.answers = self._answers
             if framework.score_step is not None:
                 framework.score_step.on_scores = self._answers.add_function_scores
-        loop.batches.measure = self._attempt_compiled
+        loop.batches.measure = self._attempt_compiled  # the hook around each compiled attempt
 
     def decide(self, info: PodInfo, *, brief: bool = False) -> ScheduleResult:
-        """As in the base class."""
+        """Decide on a Pod, and keep the decision if it has found a node."""
         self._answers.clear()
         decision = super().decide(info, brief=brief)
         if decision.node_name and info.uid in self._queue.pods:  # any other Pod is that of a dry run
@@ -114,7 +121,7 @@ class KeepingCalls(LoopCalls):
     def _attempt_compiled(self, attempt: Callable[[PodInfo], Any], info: PodInfo) -> Any:
         self._answers.clear()
         outcome = attempt(info)
-        if isinstance(outcome, str):
+        if isinstance(outcome, str):  # the name of a node
             self._keep(info, outcome)
         return outcome
 
@@ -127,7 +134,7 @@ class KeepingCalls(LoopCalls):
         return keep_and_assume
 
     def _keep(self, pod: PodInfo, node_name: str) -> None:
-        with suppress(CycleError):  # from a score that the attempt did not need
+        with suppress(CycleError):  # a score may fail here that the attempt has skipped; then nothing is kept
             self._decisions.add(pod, lambda nodes_max: self._explain(pod, node_name, nodes_max))
 
     def _explain(self, pod: PodInfo, node_name: str, nodes_max: int | None) -> Explanation:
@@ -135,7 +142,7 @@ class KeepingCalls(LoopCalls):
         diagnosis = self._profiles.nominations.diagnosis(state, pod)
         is_nominated = node_name == pod.nominated_node
         passing_rows = diagnosis.feasible_rows()
-        if is_nominated or len(passing_rows) == 1:  # such an attempt may have used no scan
+        if is_nominated or len(passing_rows) == 1:  # there was no choice, so the last scan may be another Pod's
             scored_rows = np.array([state.table.find(node_name)])
         elif (scored_rows := self._answers.feasible_rows) is None:
             scored_rows = feasible_rows(self._placers[pod.facts.scheduler_name].scanner.scan)

@@ -2,7 +2,8 @@
 
     It requests 7 cpu; node-1 takes it once the terminating Pod default/old has gone.
 
-Neither calls for a change of its spec. Each guess is tried in the scheduler's node table, and undone.
+In both cases the Pod needs no change. To find out, the other Pods are removed from or added to the scheduler's node table, and that is
+then undone. A *row* is a node's index in that table.
 """
 
 from collections.abc import Callable, Iterable
@@ -17,13 +18,13 @@ from kubesim.scheduler.pending.remaining import SAMPLED_NODES_MAX, RemainingNode
 from kubesim.scheduler.pending.taints import node_return_hint
 from kubesim.scheduler.state import PodInfo
 
-TRIED_PODS_MAX = 110  # of the terminating Pods, to learn which ones are in the way
+TRIED_PODS_MAX = 110  # so many terminating Pods are put back one by one, to learn which are in the way
 
 
 class PodsInTransit:
-    """The terminating and the nominated Pods, as one pending Pod meets them.
+    """Finds the terminating or nominated Pods that are in the way of one pending Pod.
 
-    ``obstacle_on`` returns the first requirement that other Pods keep a node from meeting, or None.
+    ``obstacle_on(row)`` says why the Pods in the table leave the pending Pod no room on that node, or returns None.
     """
 
     def __init__(
@@ -72,7 +73,7 @@ class PodsInTransit:
         return obstacle and replace(obstacle, offers=offers, hint="", hint_kind="", nodes=len(rows))
 
     def _needed_to_leave(self, row: int, leaving: list[tuple[int, PodInfo]]) -> list[tuple[int, PodInfo]]:
-        """Return some terminating Pods, with their rows, whose end is enough for the Pod to fit on a row."""
+        """Return those of the ``leaving`` (row, Pod) pairs that must go for the Pod to fit on a row. The row's own Pods are preferred."""
         on_row = [each for each in leaving if each[0] == row]
         with self._without(on_row):
             needed = on_row if self._fits(row) else leaving
@@ -84,6 +85,7 @@ class PodsInTransit:
         return needed
 
     def _fits(self, row: int) -> bool:
+        """Return whether the Pod fits on a row, beside the Pods that are nominated to it."""
         with self._with_nominated(row):
             return len(self._nodes.fitting(np.array([row]))) > 0
 

@@ -52,8 +52,10 @@ class Nominations:
             for _, _, kernel in state.filter_kernels:
                 feasible_N[rows[kernel.codes(rows, usage.rows) != 0]] = False
             rows = rows[feasible_N[rows]]
-            rejected_rows = list(self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows)))
-            feasible_N[rejected_rows] = False
+            verdicts = self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows))
+            feasible_N[list(verdicts)] = False
+            if state.framework.answers is not None:
+                state.framework.answers.add_node_checks(state.filters, verdicts)
 
     def diagnosis(self, state: SignatureState, pod: PodInfo) -> Diagnosis:
         """The state's diagnosis with the nominated Pods added."""

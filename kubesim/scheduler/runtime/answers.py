@@ -1,10 +1,10 @@
 """``Answers``: what the users' code has said in one scheduling attempt.
 
-That code may keep state or draw random numbers, so a kept decision (loop/kept_decisions.py) must not call it again. Arrays with the
-suffix ``_N`` have an item per row, and those with ``_F`` one per feasible row.
+That code may keep state or draw random numbers, so a kept decision (loop/kept_decisions.py) must not call it again.
+A *row* is a node's index in the node table. Arrays with the suffix ``_N`` have an item per row, and those with ``_F`` one per feasible row.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
@@ -19,12 +19,12 @@ Verdict = tuple[str, Rejection] | None  # the name of a filter and its rejection
 
 
 class Answers:
-    """The placers of a profile write here, if its ``Framework.answers`` is set.
+    """The verdicts and scores of one attempt. The code that calls a user's plugin notes them here, if ``Framework.answers`` is set.
 
     Attributes:
         filters: For each filter that has run, in order, a function from a row to its verdict.
-        scores_F: The weighted scores of the plugins, extenders and the score function that got only the feasible rows, by name.
-        feasible_rows: The rows that were scored, if a later step has narrowed the scan to the best of them.
+        scores_F: By name, the weighted scores of each plugin, extender or score function that was called with only the feasible rows.
+        feasible_rows: The rows that were scored. None means that the scan still has them; an extender or a score function narrows it.
     """
 
     def __init__(self, table: NodeTable) -> None:
@@ -39,7 +39,7 @@ class Answers:
         self._raw_scores: dict[Plugin, tuple[Floats, int]] = {}
 
     def add_filter(self, plugin: Plugin, outcome: Prepared, codes: Any) -> None:
-        """Note the outcome of a PreFilter, and the filter's ``CachedRowResults``, or None if the plugin has no Filter."""
+        """Note a plugin's verdicts. ``outcome`` is from its PreFilter. ``codes`` is its Filter's ``CachedRowResults``, or None."""
 
         def verdict(row: int) -> Verdict:
             if outcome.node_names is not None and self._table.names[row] not in outcome.node_names:
@@ -49,8 +49,20 @@ class Answers:
 
         self.filters[plugin.name] = verdict
 
+    def add_node_checks(self, filters: Sequence[tuple[Plugin, Any]], rejected: dict[int, tuple[int, int]]) -> None:
+        """Note which rows the filters have rejected beside nominated Pods: row -> (index in ``filters``, code)."""
+
+        def verdict(row: int) -> Verdict:
+            if row not in rejected:
+                return None
+            index, code = rejected[row]
+            plugin, state = filters[index]
+            return plugin.name, plugin.rejection(state, code)
+
+        self.filters["beside nominated Pods"] = verdict
+
     def add_extenders(self, rejected: list[RejectedRows], passing_rows: Ints) -> None:
-        """Note what the filter verbs have said."""
+        """Note which rows the extenders have rejected, and which have passed."""
         by_row = {row: (extender.name, rejection) for extender in rejected for row, rejection in extender.by_row.items()}
         self.filters["extenders"] = by_row.get
         self.feasible_rows = passing_rows
@@ -60,7 +72,7 @@ class Answers:
         self._raw_scores[plugin] = (raw_N, weight)
 
     def add_function_scores(self, rows: list[int], scores_F: Floats | None) -> None:
-        """Note the rows of the option ``score``, and its result. It gets no single row."""
+        """Note the rows and the result of the option ``score``. ``scores_F`` is None for a single row, which is not scored."""
         self.feasible_rows = np.array(rows, np.int64)
         if scores_F is not None:
             self.scores_F[NAME] = np.array(scores_F)

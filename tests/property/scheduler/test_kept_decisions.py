@@ -42,14 +42,21 @@ def users_code(calls):
         normalization = Normalization.REVERSED
 
         def filter_node(self, pod, node):
+            calls.append(("cached filter", node.name))
             return "node(s) had 3 Pods" if len(node.pods) >= 3 else None
 
         def score_node(self, pod, node):
+            calls.append(("cached score", node.name))
             return node.free("cpu") / 7
 
     def score(pod, nodes):
         calls.append(("function", len(nodes)))
         return [rng.randrange(3) for _ in range(len(nodes))]
+
+    @per_node
+    def cached_score(pod, nodes):
+        calls.append(("cached function", len(nodes)))
+        return [free % 7 for free in nodes.free("cpu")]
 
     def extender(url, body, timeout_ns):
         calls.append((url, *body["NodeNames"]))
@@ -64,7 +71,8 @@ def users_code(calls):
         "cached plugin": {"scheduler_plugins": [Cached]},
         "both plugins": {"scheduler_plugins": [Cached, Dice]},
         "score": {"score": score},
-        "cached score": {"score": per_node(lambda pod, nodes: [free % 3 for free in nodes.free("cpu")])},
+        "cached score": {"score": cached_score},
+        "formula": {"score": per_node(lambda pod, nodes: pod.request("cpu") - nodes.free("cpu"))},
         "extender": {"scheduler_config": {"extenders": [EXTENDER]}, "extender_transport": extender},
     }
 
