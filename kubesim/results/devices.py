@@ -140,7 +140,9 @@ class DeviceResults:
         """Return the Pods of each device, in the order in which they take their turns."""
         holders = defaultdict(set)
         for position, record in enumerate(records):
-            claims = self._log.devices_by_pod.get(record.number, {}) if record.bound_ns is not None else {}
+            if record.bound_ns is None:
+                continue
+            claims = self._log.devices_by_pod.get(record.number, {})
             for device in (each for devices in claims.values() for each in devices):
                 holders[device].add(_Holder(record.bound_ns, FOR_EVER_NS if record.ended_ns is None else record.ended_ns, position))
         return {device: sorted(pods, key=lambda pod: (pod.bound_ns, -pod.ended_ns, pod.position)) for device, pods in holders.items()}
@@ -175,7 +177,7 @@ def _corrections(position: int, resource: str, stretches: Sequence[tuple[int, in
 
 def _with_devices(states: Sequence[NodeState], changes: Mapping[int, Counter[str]]) -> Iterator[NodeState]:
     """Merge a node's states with the changes of its numbers of devices."""
-    events = [*changes.items(), *((each.time_ns, each) for each in states)]
+    events: list[tuple[int, Counter[str] | NodeState]] = [*changes.items(), *((each.time_ns, each) for each in states)]
     counts: Counter[str] = Counter()
     state = None
     for time_ns, event in sorted(events, key=lambda each: each[0]):

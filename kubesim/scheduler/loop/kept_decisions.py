@@ -144,7 +144,9 @@ class KeepingCalls(LoopCalls):
         passing_rows = diagnosis.feasible_rows()
         if is_nominated or len(passing_rows) == 1:  # there was no choice, so the last scan may be another Pod's
             scored_rows = np.array([state.table.find(node_name)])
-        elif (scored_rows := self._answers.feasible_rows) is None:
+        elif self._answers.feasible_rows is not None:
+            scored_rows = self._answers.feasible_rows
+        else:
             scored_rows = feasible_rows(self._placers[pod.facts.scheduler_name].scanner.scan)
         if len(scored_rows) < len(passing_rows):
             diagnosis = self._with_rejections(diagnosis, np.setdiff1d(passing_rows, scored_rows), is_nominated)

@@ -217,7 +217,9 @@ class DeviceInventory:
     def counts(self, resource: str) -> tuple[Ints, Ints] | None:
         """Return how many devices of a resource each row has, and how many of those are allocated; None if it is no DeviceClass."""
         counts = self._counts_of(resource)
-        return counts and (counts.totals.of_rows(self._state_N, self._states), counts.allocations.of_rows(self._state_N, self._states))
+        if counts is None:
+            return None
+        return (counts.totals.of_rows(self._state_N, self._states), counts.allocations.of_rows(self._state_N, self._states))
 
     def counts_at(self, resource: str, row: int) -> tuple[int, int]:
         """Like ``counts`` for one row, with zeros for any other resource and for a row without a node."""

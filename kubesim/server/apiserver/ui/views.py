@@ -218,7 +218,7 @@ def _taints(node: Object) -> list[str]:
 
 def active_faults(cluster: Cluster, census: Census) -> list[Object]:
     """Return the faults that can be ended, with what each has hit, and what follows from the failure of a node."""
-    faults = []
+    faults: list[Object] = []
     for number, fault in cluster.faults.active().items():
         given = fault.parameters
         nodes = named_nodes(given) if given.keys() >= {"node", "nodes"} else []
