@@ -19,3 +19,11 @@ SEED_COUNT = 9  # of each theme
 @for_seeds(SEED_COUNT)
 def test_each_decision_is_that_of_the_plain_allocator(theme, seed):
     DeviceScene(seed, theme).run()
+
+
+def test_a_claim_over_the_device_limit_fails_before_a_later_claim_for_all_devices():
+    DeviceScene(50814, "counters").run()
+
+
+def test_a_selector_error_in_one_pool_comes_before_a_later_incomplete_pool():
+    DeviceScene(50930, "selectors").run()

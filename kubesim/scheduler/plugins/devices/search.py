@@ -11,7 +11,7 @@ A set of devices is an integer with a bit for each position of the layout. A neg
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
 
-from collections import Counter
+from itertools import groupby
 from typing import NamedTuple
 
 from kubesim.scheduler.plugins.devices.capacity import Amounts, fits
@@ -65,22 +65,26 @@ class Search:
         return None
 
     def _find_sizes(self) -> None:
-        """Find the devices of each request for ``All``. Raises DeviceError, also if a claim wants too many."""
-        smallest: Counter[str] = Counter()
-        for options in self._match.options:
-            self._all_devices |= {each: self._all_devices_for(each) for each in options if each.request.takes_all}
-            smallest[options[0].request.claim_key] += min(map(self._count_of, options))
-        for claim_key, count in smallest.items():
+        """Find the devices of each request for ``All``. Raises the first claim's DeviceError, also if it wants too many."""
+        for _, requests in groupby(self._match.options, lambda options: options[0].request.claim_index):
+            count = 0
+            for options in requests:
+                self._all_devices |= {each: self._all_devices_for(each) for each in options if each.request.takes_all}
+                count += min(map(self._count_of, options))
             if count > DEVICES_MAX:
+                claim_key = options[0].request.claim_key
                 raise DeviceError(f"claim {claim_key}: number of requested devices {count} exceeds the claim limit of {DEVICES_MAX}")
 
     def _all_devices_for(self, option: Option) -> int:
+        """Return the devices of a request for ``All``. Raises the DeviceError of the first pool that has one."""
+        end = 0
         for pool in self._layout.pools:
             if not pool.is_complete or pool in self._layout.invalid_pools:
                 problem = "invalid" if pool.is_complete else "being updated"
                 raise option.request.error(f"asks for all devices, but resource pool {pool.id} is currently {problem}")
-        for position in positions_in(option.failing):
-            option.request.raise_failure_on(self._layout.devices[position])
+            end += len(pool.objs)
+            for position in positions_in(option.failing & ((1 << end) - 1)):
+                option.request.raise_failure_on(self._layout.devices[position])
         return option.selected & ~sum([1 << position for position in self._shares if not self._has_room(option, position)])
 
     def _count_of(self, option: Option) -> int:
