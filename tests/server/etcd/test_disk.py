@@ -268,14 +268,19 @@ def test_the_child_that_writes_a_snapshot_holds_nothing_of_the_member(bench, mon
 def test_a_member_without_a_free_descriptor_still_saves_a_snapshot(bench, monkeypatch) -> None:
     monkeypatch.setattr(disk_module, "LOG_BYTES_MIN", 1)
     bench.write(entry(1, 500))
-    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    first_free = os.dup(0)
-    os.close(first_free)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (first_free, limits[1]))
-    try:
-        bench.disk.save_snapshot(1, lambda: snapshot(1), keep_count=0)
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    fork = os.fork
+
+    def fork_without_a_free_descriptor() -> int:
+        """Lower the limit only after the fork, since the fork hooks of libraries that other tests load may need descriptors."""
+        pid = fork()
+        if not pid:
+            first_free = os.dup(0)
+            os.close(first_free)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (first_free, first_free))
+        return pid
+
+    monkeypatch.setattr(os, "fork", fork_without_a_free_descriptor)
+    bench.disk.save_snapshot(1, lambda: snapshot(1), keep_count=0)
     while bench.disk._child is not None:
         bench.loop.pass_time()
     assert [index for index, _ in bench.directory.snapshots()] == [1]
