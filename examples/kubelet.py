@@ -23,9 +23,9 @@ def main() -> None:
         print(f"after 20 s ready: {ready}")
         assert ready == {"careful": True, "crashing": False, "late": False}
 
-        cluster.run_for("5m")
+        cluster.run_for("6m")
         state = cluster.get("Pod", "crashing")["status"]["containerStatuses"][0]
-        print(f"after 5 min: {state['restartCount']} restarts, {state['state']}")
+        print(f"after 6 min: {state['restartCount']} restarts, {state['state']}")
         assert state["restartCount"] == 6, "immediately, then after 10, 20, 40, 80 and 160 seconds"
         assert _ready(cluster.get("Pod", "late"))
 

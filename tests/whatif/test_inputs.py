@@ -169,8 +169,8 @@ def test_a_quota_that_only_slows_a_rollout_gets_a_warning(cpu, is_slowed):
 
 
 def test_capacity_shows_what_fits_of_an_incomplete_set():
-    answer = whatif.capacity(Cluster(1), builders.pod("db", cpu="3"), web(3, cpu="2"))
-    assert (answer.fits, answer.next_set) == (0, {"default/Pod/db": 1, "default/Deployment/web": 2})
+    answer = whatif.capacity(Cluster(1), web(3, cpu="2"), builders.deployment("db", 1, cpu="3"))
+    assert (answer.fits, answer.next_set) == (0, {"default/Deployment/db": 1, "default/Deployment/web": 2})
 
 
 @pytest.mark.parametrize(("metadata", "fits"), [({}, 0), ({"name": "exported"}, 1)])
