@@ -117,8 +117,8 @@ def test_slow_disk_and_slow_link() -> None:
     number = made.slow_disk("node-1", 100)
     made.scale("Deployment", "web", 6)
     made.run_until_converged()
-    slow = {pod["spec"]["nodeName"]: pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] for pod in made.list("Pod")}
-    assert max(slow, key=lambda name: slow[name]) == "node-1"
+    last = max(made.list("Pod"), key=lambda pod: pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"])
+    assert last["spec"]["nodeName"] == "node-1"
     made.faults.end(number)
     made.inject("slow-link", duration="1m", **{"from": "node-1", "to": "node-2"}, latency="2s")
     made.run_for("1s")
