@@ -25,8 +25,8 @@ class FixedClasses:
         pass
 
 
-def new_engine():
-    engine = SchedulingEngine()
+def new_engine(**options):
+    engine = SchedulingEngine(**options)
     for number in range(NODES):
         engine.add_node(node(f"n{number}", cpu=str(4 + number), memory="8Gi", labels={"odd": str(number % 2)}))
     return engine
@@ -237,7 +237,7 @@ def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
 
 @pytest.mark.slow
 def test_a_shared_rejection_says_what_a_diagnosis_says():
-    rng, engine, shared = Random(2), new_engine(), 0
+    rng, engine, shared = Random(2), new_engine(tie_break="first"), 0  # otherwise the two decisions draw different ties
     for step in range(600):
         if step % 5 == 0:
             disturb(engine, rng, f"p{step}")
