@@ -10,8 +10,6 @@ from functools import partial
 from importlib import import_module
 from typing import Any
 
-from kubesim._base.extras import advice
-
 CHUNK_BYTES = 1 << 18  # a chunk and its text stay in the processor's cache
 CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma", b"\x28\xb5\x2f\xfd": "zstd"}  # magic bytes -> codec
 CODECS |= {(0x184D2A50 + number).to_bytes(4, "little"): "zstd" for number in range(16)}  # skippable frames, with which pzstd begins
@@ -49,13 +47,11 @@ def _open(codec: str, file: Any) -> tuple[Iterator[bytes], tuple[type[Exception]
     The codec's module is imported only here, because Python can be built without it.
     """
     try:
-        module = import_module("pyarrow" if codec == "zstd" else codec)
+        module = import_module(f"compression.{codec}")
     except ImportError:
-        remedy = advice("tables") if codec == "zstd" else "unpack it first"
-        raise Unreadable(f"it is compressed with {codec}, and the module for that is not installed; {remedy}") from None
+        raise Unreadable(f"it is compressed with {codec}, and the module for that is not installed; unpack it first") from None
     if codec == "zstd":
-        reader = module.CompressedInputStream(module.PythonFile(file, mode="r"), "zstd")
-        return iter(lambda: reader.read(CHUNK_BYTES), b""), (OSError, module.ArrowException)
+        return _all_streams(file, module.ZstdDecompressor), (OSError, EOFError, module.ZstdError)
     if codec == "gzip":
         # read1 returns the intact data before it raises, so that an error message can name the line at which the damage begins.
         return iter(partial(module.open(file).read1, CHUNK_BYTES), b""), (OSError, EOFError, zlib.error)
