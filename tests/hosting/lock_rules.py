@@ -15,7 +15,6 @@ from functools import partial
 from importlib._bootstrap import _get_module_lock
 from itertools import product
 from time import sleep
-from unittest.mock import patch
 
 from kubesim._core.kernel import lock_hooks
 from kubesim.hosting.threads.current import current, outside_process
@@ -66,7 +65,7 @@ HOLDERS = {
     "The test, or an ended thread on the real clock": ["the test", "the test, before any program", "an ended real thread"],
     "Itself, or an ended thread of a program": ["itself", "an ended function"],
 }
-CELL_OUTCOMES = {"virtual": "2 s virtual: False", "real": "2 s real: False", "both": "2 s real, 2 s virtual: False"}
+CELL_OUTCOMES = {"virtual": "2 s virtual: False", "real": "2 s real: False"}
 
 
 def table_in(text):
@@ -326,29 +325,13 @@ def a_hold_is_overdue_for_all_waiters_until_its_release(scene):
     try_for(scene, lock).join()
 
 
-@row("70 s real, 70 s virtual: False", "70 s real, 70 s virtual: False", "70 s virtual: False")
+@row("70 s real: False", "70 s real, 70 s virtual: False", "70 s virtual: False")
 def timed_attempts_add_up_to_one_timeout(scene):
     scene.install_hooks()
     lock = scene.made_by_program("Lock")
     held_by_real_thread(scene, lock)
     for _ in range(3):
         try_for(scene, lock, seconds=70).join()
-
-
-@row("2 s real: False")
-def a_subclass_of_rlock_may_be_unhashable(scene):
-    class Unhashable(type(threading.RLock())):
-        __hash__ = None
-
-    lock = Unhashable()
-    held_by_real_thread(scene, lock)
-    try_for(scene, lock).join()
-
-
-@row("7")
-def a_mock_of_rlock_may_return_anything(scene):
-    with patch("threading.RLock", return_value=7):
-        scene.spawn(lambda: scene.attempt(threading.RLock)).join()
 
 
 # -- deadlocks, and several simulations

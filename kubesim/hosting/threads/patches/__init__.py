@@ -11,7 +11,6 @@ from kubesim.hosting.threads.patches import (
     cleanup,
     clocks,
     gevent_locks,
-    holds,
     locks,
     randomness,
     real_clusters,
@@ -21,7 +20,7 @@ from kubesim.hosting.threads.patches import (
 )
 from kubesim.hosting.threads.patches.redirect import Redirects, SharedPatches, patched_attributes
 
-_WAITING_MODULES = (locks, holds, threads, thread_pools, randomness)
+_WAITING_MODULES = (locks, threads, thread_pools, randomness)
 _waits = Redirects((each for module in _WAITING_MODULES for each in module.REPLACEMENTS), spares_trace_functions=True)
 # These also apply to an expression at a breakpoint, which may send a request or start a subprocess for the process.
 _resources = Redirects(each for module in (clocks, sockets, cleanup) for each in module.REPLACEMENTS)

@@ -6,20 +6,14 @@ It is *overdue* once the waits for it have taken as long as a waiter's ``spawn(t
 The test's wait for a process that sleeps with the lock is limited in the same way, once for each hold.
 """
 
-import _thread
-import threading
-import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim._core.kernel import lock_hooks
-from kubesim.hosting.threads.patches.redirect import Function, Replacement
 from kubesim.hosting.threads.thread import ProcessThread
 
 release_callbacks: dict[int, list[Callable[[Any], object]]] = {}  # by a lock's id, what ``lock_hooks`` calls after each release
 _holds: dict[int, "Hold"] = {}  # by a lock's id
-_hosted_rlocks: set[weakref.ref[Any]] = set()  # each ``RLock`` that a process has made; ``lock_hooks`` knows that only of a ``Lock``
 
 
 @dataclass
@@ -67,38 +61,12 @@ def forget_all() -> None:
 
 
 def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
-    """Handle a timed ``acquire`` that has not got its lock after ``seconds`` of real time.
-
-    If the caller is a spawned function and a process has made the lock, the attempt goes on, and waits for its timeout in virtual time too.
-    Otherwise this does nothing, and the attempt fails.
-
-    Waiting twice keeps the timing of 0.13.0, in which each failed attempt at such a lock moved the clock by its timeout. A loop of attempts
-    without a sleep relies on that. The real wait comes first, so that a short hold takes no virtual time.
-    """
+    """Count a spawned function's timed ``acquire`` that has not got its lock after ``seconds`` of real time."""
     runtime = thread.runtime
-    if not runtime.adopts_threads or not _is_made_by_process(lock):
+    if not runtime.adopts_threads:
         return
-    thread.has_waited_too_long = True
-    runtime.extend_round(seconds)  # the wait was no hang; the thread yields next, so the round still ends
     hold = hold_of(lock)
     hold.waited_seconds += seconds
     if hold.waited_seconds >= runtime.timeout:
         hold.is_overdue = True
         runtime.stop_waiting_for_holder(thread)
-
-
-def _is_made_by_process(lock: Any) -> bool:
-    """Whether a thread of a process has made the lock. This is false for a subclass, whose instances need not be hashable."""
-    if type(lock) is _thread.RLock:
-        return weakref.ref(lock) in _hosted_rlocks
-    return type(lock) is _thread.LockType and lock_hooks.is_made_by_hosted_thread(lock)
-
-
-def _new_rlock(thread: ProcessThread, original: Function, *arguments: Any, **options: Any) -> Any:
-    lock = original(*arguments, **options)
-    if type(lock) is _thread.RLock:  # a test's mock of ``threading.RLock`` may return anything
-        _hosted_rlocks.add(weakref.ref(lock, _hosted_rlocks.discard))
-    return lock
-
-
-REPLACEMENTS: list[Replacement] = [(threading, "RLock", _new_rlock)]

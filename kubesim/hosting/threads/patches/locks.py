@@ -5,7 +5,7 @@ These rules are frozen. ``tests/hosting/test_lock_rules.py`` runs each cell of t
 | Waiter | Holder | A program's `Lock` or `RLock` | The test's `RLock` | The test's `Lock` | That `Lock`, if any other thread exists |
 | --- | --- | --- | --- | --- | --- |
 | A function | Another thread of a program | virtual | virtual | virtual | virtual |
-| A function | A thread on the real clock | both | real | real | real |
+| A function | A thread on the real clock | real | real | real | real |
 | A function | The test, or an ended thread on the real clock | virtual | virtual | virtual | real |
 | A function | Itself, or an ended thread of a program | virtual | virtual | virtual | real |
 | A handler | Another thread of a program | virtual | virtual | virtual | virtual |
@@ -15,7 +15,7 @@ These rules are frozen. ``tests/hosting/test_lock_rules.py`` runs each cell of t
 | The test | A program that sleeps | error | error | error | error |
 
 A cell names the time in which the waiter waits. In *real* time the clock is paused, so that it does not outrun a thread that may release
-the lock; ``holds.py`` says for how long, and explains *both*. The *error* is ``ProcessError``. Any thread may release a ``Lock``, so beside
+the lock; ``holds.py`` says for how long. The *error* is ``ProcessError``. Any thread may release a ``Lock``, so beside
 another thread that error comes only after the holder's ``timeout``. A holder acquires its own ``RLock`` again at once.
 
 ``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a ``Lock`` that ``Condition.wait`` makes and acquires twice.
