@@ -97,16 +97,13 @@ def test_a_response_that_kube_scheduler_would_not_accept_works_with_a_warning(na
         assert engine.schedule(pod("p", "1")).node_name == "n2"
 
 
-def test_a_function_may_read_and_change_its_request_in_lower_case():
+def test_a_function_may_change_its_request_and_return_it():
     def transport(url, body, timeout_ns):
-        assert "pod" in body
-        assert "nodes" not in body
-        assert body.get("nodes", "default") == "default"
         if url.endswith("filter"):
-            body["nodenames"] = body.get("nodenames")[:0]
+            body["NodeNames"] = []
             return body
-        victims = body["nodeNameToMetaVictims"]["n1"]
-        assert (victims["pods"][0]["uid"], victims.get("numPDBViolations")) == ("uid-low", 0)
+        victims = body["NodeNameToMetaVictims"]["n1"]
+        assert victims == {"Pods": [{"UID": "uid-low"}], "NumPDBViolations": 0}
         return body
 
     engine = engine_with(transport, nodeCacheCapable=True, preemptVerb="preempt")
@@ -228,7 +225,7 @@ def test_an_extender_binds(failure: str) -> None:
         asked.append(body)
         if failure:
             return {"error": failure}
-        world["it"].apiserver.call(bind(body["podNamespace"], body["podName"], body["podUID"], body["node"]))
+        world["it"].apiserver.call(bind(body["PodNamespace"], body["PodName"], body["PodUID"], body["Node"]))
         return {}
 
     config = read_configuration({"extenders": [{"urlPrefix": URL, "bindVerb": "bind"}]})
@@ -310,32 +307,10 @@ def test_an_extender_gets_only_the_sample_of_nodes_and_each_of_equal_pods():
     assert set(offers[0]).isdisjoint(offers[1])
 
 
-def test_a_transport_function_may_pop_a_lower_case_key():
-    def transport(url, body, timeout_ns):
-        names = body.pop("nodenames")
-        assert body.pop("nodenames", "gone") == "gone"
-        return {"nodenames": names[1:2]}
-
-    assert engine_with(transport, nodeCacheCapable=True).schedule(pod("p", "1")).node_name == "n2"
-
-
-def test_the_other_methods_of_a_request_accept_lower_case_keys():
-    def transport(url, body, timeout_ns):
-        assert {"pod", "nodenames"} <= body.keys()
-        assert (body | {"note": ""})["pod"] == body["Pod"]
-        assert list(reversed(body.keys())) == ["NodeNames", "Nodes", "Pod"]
-        body["pod"] = {}
-        del body["pod"]
-        assert list(dict(body)) == ["Nodes", "NodeNames"]
-        return {"nodenames": body.setdefault("nodenames", [])[1:2]}
-
-    assert engine_with(transport, nodeCacheCapable=True).schedule(pod("p", "1")).node_name == "n2"
-
-
 @pytest.mark.parametrize("key", ["nodenames", "nodeNames"])
 def test_a_function_may_turn_its_request_into_the_response(key):
     def transport(url, body, timeout_ns):
-        body[key] = body["nodenames"][1:2]
+        body[key] = body["NodeNames"][1:2]
         for other in [name for name in body if name != key]:
             del body[other]
         return body

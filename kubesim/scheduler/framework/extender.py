@@ -23,7 +23,6 @@ from kubesim.scheduler.framework.contract import UNRESOLVABLE, UNSCHEDULABLE, Cl
 from kubesim.scheduler.framework.extender_messages import (
     MALFORMED,
     FilterResult,
-    RequestBody,
     raise_reported_error,
     read_filter_result,
     read_scores,
@@ -149,7 +148,7 @@ class ExtenderClient:
         """Return "" if the bind verb has bound the Pod, its error if it has failed, and None if the binding is left to the plugins."""
         if not self.config.bind_verb or not self.is_interested(pod):
             return None
-        body = RequestBody(PodName=pod.obj["metadata"]["name"], PodNamespace=pod.namespace, PodUID=pod.uid, Node=node_name)
+        body = {"PodName": pod.obj["metadata"]["name"], "PodNamespace": pod.namespace, "PodUID": pod.uid, "Node": node_name}
         try:
             self.call(self.config.bind_verb, body, raise_reported_error)
         except ExtenderError as error:
@@ -160,7 +159,7 @@ class ExtenderClient:
         self.errors_by_pod.pop(pod.uid, None)
         return ""
 
-    def call(self, verb: str, body: RequestBody, read: Callable[[Any], Result]) -> Result:
+    def call(self, verb: str, body: dict[str, Any], read: Callable[[Any], Result]) -> Result:
         """Call a verb, and return what ``read`` makes of the response. Raises ExtenderError."""
         url = f"{self.config.url.rstrip('/')}/{verb}"
         has_callers_alarm = is_alarm_set()
@@ -188,12 +187,12 @@ class ExtenderClient:
     def _names(self, rows: list[int]) -> list[str]:
         return [self._table.names[row] or "" for row in rows]
 
-    def _arguments(self, pod: PodInfo, rows: list[int]) -> RequestBody:
+    def _arguments(self, pod: PodInfo, rows: list[int]) -> dict[str, Any]:
         """Return upstream's ExtenderArgs. The objects are copies, since a transport function may change them."""
         if self.config.is_node_cache_capable:
-            return RequestBody(Pod=copy(pod.obj), Nodes=None, NodeNames=self._names(rows))
+            return {"Pod": copy(pod.obj), "Nodes": None, "NodeNames": self._names(rows)}
         nodes = {"metadata": {}, "items": [self._table.nodes[row] for row in rows]}
-        return RequestBody(Pod=copy(pod.obj), Nodes=copy(nodes), NodeNames=None)
+        return {"Pod": copy(pod.obj), "Nodes": copy(nodes), "NodeNames": None}
 
     def warn_once(self, topic: str, text: str) -> None:
         """Warn about the extender, unless the topic has its warning already."""

@@ -7,7 +7,7 @@ Upstream: k8s.io/kube-scheduler/extender/v1/types.go.
 """
 
 from collections import Counter
-from collections.abc import Iterator, KeysView, Mapping
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 MALFORMED = (AttributeError, LookupError, OverflowError, TypeError, ValueError)
@@ -19,62 +19,6 @@ def field(message: Mapping[str, Any] | None, name: str) -> Any:
         return None
     values = [value for key, value in message.items() if key.lower() == name.lower()]
     return values[-1] if values else None
-
-
-class _Keys(KeysView[str]):
-    """A view that can be reversed, like that of a dict."""
-
-    def __reversed__(self) -> Iterator[str]:
-        return reversed(list(self))
-
-
-class RequestBody(dict[str, Any]):
-    """A request with upstream's keys. A transport function may also read them in lower case, as in ``body["nodenames"]``.
-
-    A null field exists only under upstream's key, so ``"nodes" in body`` is false for it.
-    """
-
-    def __missing__(self, key: str) -> Any:
-        value = field(self, key)
-        if value is None:
-            raise KeyError(key)
-        return value
-
-    def __contains__(self, key: object) -> bool:
-        return super().__contains__(key) or field(self, str(key)) is not None
-
-    def __setitem__(self, key: str, value: Any) -> None:
-        """Set a key. A lower-case key replaces upstream's, which would otherwise keep the old value."""
-        for name in [name for name in self if name != key and name.lower() == key]:
-            super().__delitem__(name)
-        super().__setitem__(key, value)
-
-    def __delitem__(self, key: str) -> None:
-        self.pop(key)
-
-    def __or__(self, other: Any) -> Any:
-        return RequestBody(super().__or__(other))
-
-    def keys(self) -> KeysView[str]:  # type: ignore[override]
-        """Return a view whose ``in`` accepts any case."""
-        return _Keys(self)
-
-    def get(self, key: str, default: Any = None) -> Any:
-        return self[key] if key in self else default
-
-    def setdefault(self, key: str, default: Any = None) -> Any:
-        """Return the value of a key in any case, or add the key."""
-        return self[key] if key in self else super().setdefault(key, default)
-
-    def pop(self, key: str, *default: Any) -> Any:
-        """Remove a key in any case, and return its value."""
-        is_other_case = key in self and not super().__contains__(key)
-        if is_other_case:
-            key = next(name for name in self if name.lower() == key.lower())
-        return super().pop(key, *default)
-
-    def copy(self) -> "RequestBody":
-        return RequestBody(self)
 
 
 class FilterResult(NamedTuple):

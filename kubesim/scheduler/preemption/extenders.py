@@ -4,10 +4,11 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go (callExtenders), pkg/
 """
 
 from collections.abc import Iterable, Sequence
+from typing import Any
 
 from kubesim.api.plain import copy
 from kubesim.scheduler.framework.extender import ExtenderClient, ExtenderError
-from kubesim.scheduler.framework.extender_messages import MetaVictims, RequestBody, read_victims
+from kubesim.scheduler.framework.extender_messages import MetaVictims, read_victims
 from kubesim.scheduler.preemption.candidates import Candidate, importance
 from kubesim.scheduler.state import NodeTable, PodInfo
 
@@ -38,15 +39,15 @@ def _call_preempt_verb(pod: PodInfo, candidates: list[Candidate], extender: Exte
     return [candidate for candidate in kept if candidate is not None]
 
 
-def _arguments(pod: PodInfo, candidates: list[Candidate], sends_uids: bool) -> RequestBody:
+def _arguments(pod: PodInfo, candidates: list[Candidate], sends_uids: bool) -> dict[str, Any]:
     """Return upstream's ExtenderPreemptionArgs, with the victims' uids or with the whole Pods."""
     by_node = {}
     for candidate in candidates:
-        pods = [RequestBody(UID=victim.uid) if sends_uids else copy(victim.obj) for victim in candidate.victims]
-        by_node[candidate.node_name] = RequestBody(Pods=pods, NumPDBViolations=candidate.violation_count)
+        pods = [{"UID": victim.uid} if sends_uids else copy(victim.obj) for victim in candidate.victims]
+        by_node[candidate.node_name] = {"Pods": pods, "NumPDBViolations": candidate.violation_count}
     if sends_uids:
-        return RequestBody(Pod=copy(pod.obj), NodeNameToVictims=None, NodeNameToMetaVictims=by_node)
-    return RequestBody(Pod=copy(pod.obj), NodeNameToVictims=by_node, NodeNameToMetaVictims=None)
+        return {"Pod": copy(pod.obj), "NodeNameToVictims": None, "NodeNameToMetaVictims": by_node}
+    return {"Pod": copy(pod.obj), "NodeNameToVictims": by_node, "NodeNameToMetaVictims": None}
 
 
 def _parse_candidate(name: str, victims: MetaVictims, extender: ExtenderClient, table: NodeTable) -> Candidate | None:
