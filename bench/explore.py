@@ -220,7 +220,7 @@ def run_machine(examples: int, bug: str = "") -> Counter[str]:
         def check_converged(self) -> None:
             counts["checked"] += 1
             super().check_converged()
-            pages = {each["metadata"]["labels"]["site"]: each["data"] for each in self.cluster.list("ConfigMap", label_selector="site")}
+            pages = {each["metadata"]["labels"]["site"]: each["data"] for each in self.cluster.list("ConfigMap", selector="site")}
             assert pages == {each["metadata"]["name"]: each["spec"] for each in self.cluster.list("Site")}
 
     options = settings(max_examples=examples, stateful_step_count=12, deadline=None, database=None, suppress_health_check=list(HealthCheck))

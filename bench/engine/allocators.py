@@ -36,11 +36,11 @@ def in_kubesim(jobs: list[plain_allocator.Job], node_count: int, has_speed: bool
     allocator = kubesim.Allocator(
         lambda decision: sizes(decision.jobs.remaining.tolist(), CORES * node_count),
         interval=f"{ROUND_SECONDS}s",
-        resume_cost=f"{RESUME_SECONDS}s",
         max_pods=PODS_MAX,
     )
     nodes = [{"count": node_count, "cpu": CORES, "memory": "8Gi"}]
-    return kubesim.replay(table, nodes, queue=allocator, speed=(lambda job, at: speed(at.nodes)) if has_speed else None).jobs["ended"]
+    options = {"speed": lambda job, at: speed(at.nodes)} if has_speed else {}
+    return kubesim.replay(table, nodes, queue=allocator, restart_cost=f"{RESUME_SECONDS}s", **options).jobs["ended"]
 
 
 def in_the_loop(jobs: list[plain_allocator.Job], node_count: int, has_speed: bool) -> list[float | None]:

@@ -340,18 +340,15 @@ def from_object(selector: Mapping[str, Any] | None) -> Selector:
     return NOTHING if selector is None else _from_object(selector)
 
 
-def as_text(selector: SelectorSource, label_selector: SelectorSource = "") -> str:
+def as_text(selector: SelectorSource) -> str:
     """Return a selector that a user has passed as text, as a dict of labels, or as a LabelSelector object, in kubectl's syntax.
 
-    Programs that follow the manual of 0.19.0 may pass it as ``label_selector``. Raises ValueError for an invalid dict, and TypeError for
-    another type.
+    Raises ValueError for an invalid dict, and TypeError for another type.
 
     >>> as_text({"app": "web"})
     'app=web'
     """
-    if selector and label_selector:
-        raise TypeError("the selector is given twice; pass it by position or as selector")
-    given = selector or label_selector or ""
+    given = selector or ""
     if isinstance(given, str):
         return given
     if not isinstance(given, Mapping):

@@ -97,9 +97,7 @@ class ObjectsMixin:
             return copy(stored_object(self.parts.apiserver, resource, *self._intern([namespace, name])))
         return self._call("get", kind, namespace, name)
 
-    def list(
-        self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
-    ) -> builtins.list[Object]:
+    def list(self, kind: str, namespace: str = "", selector: SelectorSource = "") -> builtins.list[Object]:
         """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, by namespace and then by name.
 
         ``selector`` is a label selector such as ``"app=web"``, or a dict of labels.
@@ -107,7 +105,7 @@ class ObjectsMixin:
         ``objects`` reads without copying. To create many Pods, ``apply`` them as one list, which is cheaper than a call for each.
         """
         check_namespace(namespace)
-        label_selector = as_text(selector, label_selector)
+        label_selector = as_text(selector)
         resource = self.__served_resource(kind)
         if resource is None:
             return self.__read_metrics(kind, namespace, "", label_selector)["items"]

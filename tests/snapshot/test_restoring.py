@@ -144,10 +144,10 @@ def test_other_versions_and_webhooks_are_warnings():
     cluster = Cluster.from_snapshot(objects)
     for words in ("PriorityClass (scheduling", "PodSecurityPolicy (", "PodSpec.futureField", "repeated: guard", "out: v1beta1"):
         assert sum(words in str(warning) for warning in cluster.warnings) == 1
-    before = states(cluster.list("Pod", label_selector="app"))
+    before = states(cluster.list("Pod", selector="app"))
     for kind, name in (("DaemonSet", "logs"), ("StatefulSet", "db")):
         cluster.patch(kind, name, {"spec": {"minReadySeconds": 1}})
-    assert states(cluster.run_for("10m").list("Pod", label_selector="app")) == before
+    assert states(cluster.run_for("10m").list("Pod", selector="app")) == before
     assert len(cluster.list("ControllerRevision")) == 2
 
 

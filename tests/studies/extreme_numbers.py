@@ -172,9 +172,7 @@ GROUPS = {
         "window": lambda value: replay(window=("0s", as_duration(value))),
     },
     "queues": {
-        **by_keyword(
-            lambda **own: replay(queue=kubesim.BatchQueue(rank="srtf", suspend=True, **own)), ("interval", "resume_cost"), as_duration
-        ),
+        **by_keyword(lambda **own: replay(queue=kubesim.BatchQueue(rank="srtf", suspend=True, **own)), ("interval",), as_duration),
         **by_keyword(with_allocator, ("max_pods",)),
         **by_keyword(with_allocator, ("start_cost",), as_duration),
         "an allocator's interval": lambda value: with_allocator(interval=as_duration(value)),

@@ -31,7 +31,7 @@ def test_a_job_grows_at_a_round_and_pays_for_it():
         shown.append((decision.time, decision.sizes[0], decision.jobs.pods[0], decision.jobs.usage("cpu")[0] / 1000))
         return np.array([4 if decision.time else 1])
 
-    results = replay([job(instances=2, gang=True)], grow, interval="40s", resume_cost="5s", max_pods=4)
+    results = replay([job(instances=2, gang=True)], grow, options={"restart_cost": "5s"}, interval="40s", max_pods=4)
     assert shown == [(0, 0, 2, 0), (40, 1, 2, 40), (80, 4, 2, 200)]
     columns = ("ended", "pods", "cpu", "suspensions", "attempts", "running_pod_seconds", "overhead_pod_seconds", "total_wait")
     assert [results.jobs[0][name] for name in columns] == [85, 2, 2, 1, 5, 220, 20, 0]
@@ -156,7 +156,7 @@ def test_rounds_go_on_while_the_run_does():
 @pytest.mark.slow
 def test_changes_that_leave_no_time_to_work_are_refused():
     with pytest.raises(ValueError, match="before they make progress"):
-        replay([job()], lambda decision: [[int(decision.time) % 2]], interval="1s", resume_cost="2s")
+        replay([job()], lambda decision: [[int(decision.time) % 2]], options={"restart_cost": "2s"}, interval="1s")
 
 
 @pytest.mark.parametrize("mode", ["direct", "cluster"])

@@ -136,7 +136,6 @@ def test_what_quotas_leave_out_is_named():
         ({"queue": BatchQueue(rank=lambda jobs, now: jobs["size"])}, "no other column 'size'"),
         ({"queue": BatchQueue(rank=lambda jobs, now: jobs.request("cores"))}, "no resource 'cores'"),
         ({"queue": BatchQueue(suspend=True, backfill=True)}, "suspend and backfill"),
-        ({"queue": BatchQueue(resume_cost="1s")}, "needs suspend"),
         ({"queue": BatchQueue(interval="0s")}, "interval is"),
         ({"overcommit": {"gpu": 2}}, "overcommit is"),
         ({"warm_start": True}, "with a window"),
@@ -222,8 +221,8 @@ def test_a_rank_is_called_once_for_all_events_of_an_instant():
 
 
 def test_a_suspension_is_counted_and_is_no_lost_work():
-    queue = BatchQueue(rank="srtf", suspend=True, resume_cost="5s")
-    results = kubesim.replay([job(0, 100, 6), job(10, 20, 3)], NODES, queue=queue)
+    queue = BatchQueue(rank="srtf", suspend=True)
+    results = kubesim.replay([job(0, 100, 6), job(10, 20, 3)], NODES, queue=queue, restart_cost="5s")
     assert (results.jobs["ended"], results.jobs["suspensions"]) == ([125, 30], [1, 0])
     assert [results.metrics[name] for name in ("suspensions", "evictions", "preemptions", "work_lost_cpu_seconds")] == [1, 0, 0, 0]
 
@@ -240,9 +239,9 @@ def test_only_the_job_on_the_node_that_is_needed_is_suspended():
 
 @pytest.mark.slow
 def test_a_queue_that_lets_no_job_progress_is_named():
-    queue = BatchQueue(rank=lambda jobs, now: jobs.running, suspend=True, interval="1s", resume_cost="2s")
+    queue = BatchQueue(rank=lambda jobs, now: jobs.running, suspend=True, interval="1s")
     with pytest.raises(ValueError, match="interval above the restart cost"):
-        kubesim.replay([single(0, 100, 4)] * 2, machines(1, 4), queue=queue)
+        kubesim.replay([single(0, 100, 4)] * 2, machines(1, 4), queue=queue, restart_cost="2s")
 
 
 def test_a_queue_starts_a_job_when_a_node_returns(tmp_path):

@@ -173,8 +173,10 @@ def test_harm_is_never_better(harm):
         jobs = [{"arrival": at, "duration": span, "time_limit": limit, "cpu": rng.randint(1, 3)} for at, span, limit in times]
         if seed % 2:
             jobs[0] |= {"duration": None, "time_limit": None}
-        queue = rng.choice(["kubernetes", "fifo", "srtf", kubesim.Allocator(first_fit, resume_cost="20s")])
+        queue = rng.choice(["kubernetes", "fifo", "srtf", kubesim.Allocator(first_fit)])
         options = {"queue": queue, "until": rng.choice([None, "700s", "1h"]), "tie_break": "first"}
+        if isinstance(queue, kubesim.Allocator):
+            options["restart_cost"] = "20s"
         variants = {"healthy": {}, "harmed": HARMS[harm](rng)}
         if "until" in variants["harmed"]:
             options["until"] = "1h"

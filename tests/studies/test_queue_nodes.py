@@ -10,7 +10,6 @@ from tests.studies.modes import general_loop
 pytestmark = pytest.mark.slow
 
 AUTOSCALERS = pytest.mark.parametrize("autoscaler", ["cluster-autoscaler", "karpenter"])
-RESUMING = BatchQueue(rank="srtf", blocking=False, suspend=True, resume_cost="40s")
 
 
 def job(arrival, duration, cpu=4, **more):
@@ -70,7 +69,7 @@ def test_a_gang_beyond_the_pools_buys_nothing_and_blocks_nothing():
 
 def test_a_suspended_job_waits_for_its_node():
     jobs = [job(0, 3000), job(10, 2000), job(20, 1000)]
-    results = kubesim.replay(jobs, pools=[pool(3)], autoscaler="cluster-autoscaler", queue=RESUMING)
+    results = kubesim.replay(jobs, pools=[pool(3)], autoscaler="cluster-autoscaler", queue="srtf", restart_cost="40s")
     assert results.jobs["suspensions"] == [1, 1, 0]
 
 

@@ -6,7 +6,7 @@ import pytest
 from pytest import approx
 
 import kubesim
-from kubesim import BatchQueue, PluginError
+from kubesim import PluginError
 from kubesim.cli.main import main
 
 NODE = [{"name": "n0", "cpu": 2, "memory": "8Gi"}]
@@ -44,7 +44,6 @@ def test_a_failure_during_a_restart_adds_no_second_cost():
         ({"restart_cost": "relaod"}, ValueError, "no other column 'relaod'; it has .*'reload'"),
         ({"restart_cost": lambda job, pods: -1}, PluginError, "returned -1 for job train"),
         ({"restart_cost": lambda job, pods: 1 / 0}, PluginError, "fails for job train"),
-        ({"restart_cost": "1s", "queue": BatchQueue(suspend=True, resume_cost="2s")}, ValueError, "the same cost"),
     ],
 )
 def test_a_bad_cost_is_refused_by_name(options, error, message):

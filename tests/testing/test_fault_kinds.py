@@ -181,7 +181,7 @@ def test_a_plain_patch_and_a_consistent_read_are_spared(kind):
     def count(cluster):
         for number in map(str, range(10)):
             cluster.patch("ConfigMap", "a", {"data": {"count": number}})
-            [listed] = cluster.list("ConfigMap", label_selector="app=count")
+            [listed] = cluster.list("ConfigMap", selector="app=count")
             assert listed["data"]["count"] == number
             time.sleep(1)
 

@@ -130,7 +130,7 @@ def test_the_machine_finds_a_duplicate_from_a_stale_cache_with_its_defaults():
             self.cluster.apply(kit.site(name))
 
         def check_converged(self):
-            assert len(self.cluster.list("ConfigMap", label_selector="site")) == len(self.cluster.list("Site")), "one each"
+            assert len(self.cluster.list("ConfigMap", selector="site")) == len(self.cluster.list("Site")), "one each"
 
     with pytest.raises(AssertionError, match="one each"):
         run_state_machine_as_test(Sites, settings=settings(phases=[Phase.generate], report_multiple_bugs=False))

@@ -46,12 +46,10 @@ class Client:
         resource, namespace = self._resolve(kind, namespace)
         return copy(self._connection.informer(resource).objects.get(meta.key(namespace, name)))
 
-    def list(
-        self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = ""
-    ) -> builtins.list[Object]:
+    def list(self, kind: str, namespace: str = "", selector: SelectorSource = "") -> builtins.list[Object]:
         """The cached objects of a kind, by namespace and then by name, from all namespaces if ``namespace`` is empty."""
         check_namespace(namespace)
-        selector_text = selectors.as_text(selector, label_selector)
+        selector_text = selectors.as_text(selector)
         if self._is_metrics(kind):
             samples: list[Object] = self._metrics_api().read(kind, namespace or "", label_selector=selector_text)["items"]
             return samples

@@ -287,7 +287,6 @@ BAD = [
     ({"control_planes": 10}, "control_planes is 10"),
     ({"control_planes": True}, "control_planes is True"),
     ({"control_planes": 3, "etcd_members": 8}, "etcd_members is 8; expected a number from 0 to 7"),
-    ({"control_planes": 3, "outage_errors": "status"}, "outage_errors is 'status'; leave it out"),
     ({"control_planes": 3, "balancing": "random"}, "balancing is 'random'; expected one of round-robin"),
 ]
 

@@ -99,7 +99,6 @@ HOSTS = {
     MERGED: OneOf(*[{"control_planes": 3}] * 5, {"control_planes": 2, "etcd_members": maybe(3)}, {"etcd_members": 1}),
     "local_apiserver": rarely(True),
     "balancing": rarely("least-connections", "source-hash"),
-    "outage_errors": rarely("upstream"),
     "election": rarely(ElectionSettings(60 * SECOND, 40 * SECOND, 5 * SECOND)),
 }
 # A file cannot hold these, so ``load`` gets them again.

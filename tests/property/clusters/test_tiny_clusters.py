@@ -26,7 +26,6 @@ from tests.property.tiny_searches import assert_search_passes, search
 FIXED_CASES = 16  # in ``make test``
 NEW_CASES = 300  # for each seed of ``make seeds``
 NEVER_DRAWN = {
-    "outage_errors",  # has one value
     "parts",  # only a server passes it
     "unknown",  # misspelt options, which raise
 }

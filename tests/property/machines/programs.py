@@ -106,7 +106,7 @@ class Sites(ClusterMachine):
 
     def check_converged(self):
         super().check_converged()
-        found = {page["metadata"]["name"]: page["data"] for page in self.cluster.list("ConfigMap", label_selector="app=page")}
+        found = {page["metadata"]["name"]: page["data"] for page in self.cluster.list("ConfigMap", selector="app=page")}
         wanted = {site["metadata"]["uid"]: page_of(site)["data"] for site in self.cluster.list("Site")}
         assert found == wanted, f"the pages differ: {found} != {wanted}"
 

@@ -549,12 +549,6 @@ def blocking_beside_backfill(scene, rng):
     return with_queue(scene, blocking=not queue.blocking) if queue and queue.backfill else None
 
 
-def resume_cost_for_restart_cost(scene, rng):
-    if suspends(scene) and sets(scene, "restart_cost"):
-        return with_queue(given(scene, restart_cost=None), resume_cost=scene.options["restart_cost"])
-    return None
-
-
 def other_seed(scene, rng):
     """Of the faults, only a flapping node draws random numbers."""
     is_random = not has_first_ties(scene) or any(each["fault"] == "flap-node" for each in scene.options.get("faults", ()))
@@ -626,7 +620,6 @@ CHANGES = [
     Change(order_function, "queue BatchQueue.order"),
     Change(share_of_one_owner, "queue BatchQueue.rank BatchQueue.weights BatchQueue.half_life"),
     Change(blocking_beside_backfill, "BatchQueue.blocking", 0.3),
-    Change(resume_cost_for_restart_cost, "BatchQueue.resume_cost"),
     Change(other_seed, "seed", 0.3, unless="autoscaler"),
     Change(other_ties_on_one_node, "tie_break", 0.3, unless="autoscaler"),
     Change(other_version, "kubernetes_version", 0.3),
@@ -637,7 +630,7 @@ CHANGES = [
     setting(0.3, unless="autoscaler", zones=1, feature_gates={"DRAExtendedResource": False}),
     setting(0.2, start_time="2030-06-01T12:00:00Z"),
     setting(0.2, start_ns=1_800_000_000 * SECOND),
-    setting(0.2, images=["*"], proxy_mode="ipvs", balancing="source-hash", outage_errors="upstream", timeline_entries_max=0),
+    setting(0.2, images=["*"], proxy_mode="ipvs", balancing="source-hash", timeline_entries_max=0),
     setting(0.1, keep_decisions=True),
     setting(3 * RARE, manifests=[{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "unused"}}]),
     setting(RARE, mode="cluster", progress=ignore_progress),

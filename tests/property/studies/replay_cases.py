@@ -149,7 +149,7 @@ def ignore_progress(cluster):
 
 
 def pass_all_nodes(url, body, timeout_ns):
-    return {"nodenames": body["nodenames"]}
+    return {"nodenames": body["NodeNames"]}
 
 
 def allocate_at_random(decision):
@@ -291,7 +291,7 @@ def draw_queue(rng):
     elif rng.random() < 0.9:
         fields["rank"] = rng.choice(RANKS)
     if rng.random() < 0.55:
-        fields |= {"suspend": True, "resume_cost": rng.choice([0, 0, 0, "1500ms"])}
+        fields["suspend"] = True
     else:
         fields["backfill"] = rng.choice([False, True, "conservative"])
         if "rank" in fields and rng.random() < 0.25:
@@ -305,7 +305,6 @@ def _draw_allocator(rng):
     return Allocator(
         rng.choice([allocate_at_random] * 5 + [allocate_nothing]),
         interval=rng.choice([None, None, "10s", "60s"]),
-        resume_cost=rng.choice([0, 0, "1500ms"]),
         start_cost=rng.choice([0, 0, "2s"]),
         max_pods=rng.choice([3, 8]),
     )
@@ -402,7 +401,7 @@ OPTIONS = {
     "progress": (1, _values("progress", False, False, ignore_progress)),
     "unused by a direct replay": (2, _one_of(
         {"proxy_mode": "ipvs"}, {"images": ["*"]}, {"timeline_entries_max": 0}, {"balancing": "source-hash"},
-        {"outage_errors": "upstream"}, {"keep_decisions": True},
+        {"keep_decisions": True},
     )),
     "manifests": (1, _values("manifests", MANIFESTS)),
     "cluster": (2, _one_of(

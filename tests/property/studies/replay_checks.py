@@ -135,8 +135,7 @@ def check_time(results, options):
         check_accounts(results)
         return
     seconds = {name: float(options[name].removesuffix("s")) for name in ("checkpoint", "checkpoint_cost") if name in options}
-    has_restart_cost = "restart_cost" in options or getattr(queue, "resume_cost", 0)
-    check_time_is_conserved(results, SPEED_RANGES[options.get("speed")], **seconds, resume_cost=1.5 if has_restart_cost else 0)
+    check_time_is_conserved(results, SPEED_RANGES[options.get("speed")], **seconds, resume_cost=1.5 if "restart_cost" in options else 0)
     if options.get("speed") is by_neighbours and not options.get("faults"):
         check_speed_follows_neighbours(results)
 

@@ -82,10 +82,10 @@ class Case:
             {"arrival": job.arrival, "duration": job.duration, "instances": job.size, "cpu": job.cpu, "gang": True} for job in self.jobs
         ]
         options = {name: f"{value}s" for name, value in self.options.items() if value != inf}
-        resume_cost = options.pop("resume_cost")
+        options["restart_cost"] = options.pop("resume_cost")
         if self.cost_per_pod:
-            resume_cost, options["restart_cost"] = 0, lambda job, pods: self.options["resume_cost"] + self.cost_per_pod * pods
-        queue = Allocator(allocate, options.pop("interval", None), resume_cost, options.pop("start_cost"), MAX_PODS)
+            options["restart_cost"] = lambda job, pods: self.options["resume_cost"] + self.cost_per_pod * pods
+        queue = Allocator(allocate, options.pop("interval", None), options.pop("start_cost"), MAX_PODS)
         faults = [{"fault": kind, "node": f"n{node}", "at": f"{at}s", "duration": f"{end - at}s"} for kind, node, at, end in self.faults]
         speed = (lambda job, placement: by_spread(placement.nodes, "n0" in placement.nodes)) if self.has_speed else None
         options["keep_progress"] = self.keeps_progress

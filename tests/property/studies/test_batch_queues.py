@@ -29,7 +29,7 @@ class Anywhere(ScalarPlugin):
         return None
 
 
-def replayed(jobs, layout, queue):
+def replayed(jobs, layout, queue, **options):
     """On one node, on a node per processor, or on nodes of two with a custom filter."""
     times = [{name: job.get(name) for name in ("arrival", "duration", "time_limit")} for job in jobs]
     if layout == "pool":
@@ -37,7 +37,8 @@ def replayed(jobs, layout, queue):
         return kubesim.replay(rows, [{"cpu": CAPACITY, "memory": "8Gi"}], queue=queue).jobs
     rows = [{**row, "cpu": 1, "instances": job["size"], "gang": True} for row, job in zip(times, jobs)]
     cores, plugins = (1, []) if layout == "gangs" else (CAPACITY, [Anywhere])
-    return kubesim.replay(rows, [{"count": CAPACITY // cores, "cpu": cores, "memory": "8Gi"}], queue=queue, scheduler_plugins=plugins).jobs
+    nodes = [{"count": CAPACITY // cores, "cpu": cores, "memory": "8Gi"}]
+    return kubesim.replay(rows, nodes, queue=queue, scheduler_plugins=plugins, **options).jobs
 
 
 @st.composite
@@ -67,8 +68,8 @@ def test_jobs_end_as_in_the_plain_loop(jobs, layout, name, backfill, blocking, i
 @given(traces(1), layouts, st.sampled_from(list(KEYS)), st.sampled_from([0, 2]), intervals)
 def test_jobs_are_suspended_as_in_the_plain_loop(jobs, layout, name, cost, interval):
     key, rank = KEYS[name]
-    queue = kubesim.BatchQueue(rank=rank, blocking=False, suspend=True, resume_cost=f"{cost}s", interval=interval and f"{interval}s")
-    table = replayed(jobs, layout, queue)
+    queue = kubesim.BatchQueue(rank=rank, blocking=False, suspend=True, interval=interval and f"{interval}s")
+    table = replayed(jobs, layout, queue, restart_cost=cost)
     assert (table["ended"], table["suspensions"]) == textbook.ends_with_suspension(jobs, CAPACITY, key, cost, interval)
 
 

@@ -56,8 +56,9 @@ conditions = st.fixed_dictionaries(
 def replay_options(policy, name, speed=None, checkpoint=None, quota=None, reboots=(), cordon=None, keep_progress=True):
     spans = [("fail-node", *each) for each in reboots] + ([("cordon-node", *cordon)] if cordon else [])
     faults = [{"fault": kind, "node": "n", "at": f"{start}s", "duration": f"{end - start}s"} for kind, start, end in spans]
-    queue = BatchQueue(rank=KEYS[name][1], **policy | {"resume_cost": f"{policy.get('resume_cost', 0)}s"})
+    queue = BatchQueue(rank=KEYS[name][1], **{key: value for key, value in policy.items() if key != "resume_cost"})
     options = {"queue": queue, "faults": faults or None, "quotas": quota and {"*": {"cpu": quota}}, "keep_progress": keep_progress}
+    options["restart_cost"] = policy.get("resume_cost")
     options |= {"checkpoint": f"{checkpoint[0]}s", "checkpoint_cost": f"{checkpoint[1]}s"} if checkpoint else {}
     return options | ({"speed": lambda job, placement: SPEEDS[speed](job, len(placement.neighbours))} if speed else {})
 

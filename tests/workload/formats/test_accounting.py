@@ -117,7 +117,7 @@ def test_a_job_that_ran_at_a_warm_start_is_not_offered():
 
 
 def test_a_job_that_ran_at_a_warm_start_pays_for_its_suspension():
-    jobs = kubesim.replay(RECORDED, 1, queue=kubesim.BatchQueue(rank="srtf", suspend=True, resume_cost="3s"), **WARM).jobs
+    jobs = kubesim.replay(RECORDED, 1, queue=kubesim.BatchQueue(rank="srtf", suspend=True), restart_cost="3s", **WARM).jobs
     assert (jobs["ended"], jobs["suspensions"]) == ([103, 20, 50], [1, 0, 0])
 
 

@@ -108,6 +108,5 @@ class Allocator(NamedTuple):
 
     allocate: Callable[[AllocationDecision], Answer] | None = None
     interval: Duration | None = None
-    resume_cost: Duration = 0
     start_cost: Duration = 0
     max_pods: int = 1

@@ -58,7 +58,6 @@ class BatchQueue(NamedTuple):
     blocking: bool = True
     interval: Duration | None = None
     suspend: bool = False
-    resume_cost: Duration = 0
     weights: Mapping[Any, float] | None = None
     half_life: Duration | None = HALF_LIFE
 
@@ -104,10 +103,7 @@ def _validated(queue: BatchQueue) -> BatchQueue:
         raise ValueError(f'suspend and rank="{queue.rank}" cannot be combined: fair share orders the waiting jobs, and reclaims nothing')
     if queue.suspend and queue.backfill:
         raise ValueError("suspend and backfill cannot be combined: a queue that suspends needs no reservations; use blocking=False")
-    cost_ns = bounded_duration_ns("resume_cost", queue.resume_cost)
-    if cost_ns and not queue.suspend:
-        raise ValueError("resume_cost needs suspend=True")
-    return queue._replace(interval=_interval_ns(queue.interval), resume_cost=cost_ns, weights=_weights(queue), half_life=_half_life(queue))
+    return queue._replace(interval=_interval_ns(queue.interval), weights=_weights(queue), half_life=_half_life(queue))
 
 
 def _weights(queue: BatchQueue) -> dict[str, float] | None:
@@ -173,11 +169,7 @@ def _validated_allocator(allocator: Allocator) -> Allocator:
     check_sync_function("the allocator's function", allocator.allocate)
     if isinstance(allocator.max_pods, bool) or not isinstance(allocator.max_pods, Integral) or allocator.max_pods < 1:
         raise ValueError(f"max_pods is {allocator.max_pods!r}; expected a whole number of at least 1")
-    return allocator._replace(
-        resume_cost=bounded_duration_ns("resume_cost", allocator.resume_cost),
-        start_cost=bounded_duration_ns("start_cost", allocator.start_cost),
-        interval=_interval_ns(allocator.interval),
-    )
+    return allocator._replace(start_cost=bounded_duration_ns("start_cost", allocator.start_cost), interval=_interval_ns(allocator.interval))
 
 
 def _interval_ns(interval: Duration | None) -> Nanoseconds | None:
