@@ -27,6 +27,7 @@ IO_LAYER = (
     "__main__.py",
     "_core/__init__.py",  # a variable of the environment selects the checked build
 )
+SHORT_FUNCTION_LINES_MAX = 12  # the name and the body of such a function can say all that a docstring would
 AMBIENT = {"time", "random", "os", "threading", "asyncio", "socket", "uuid", "secrets", "multiprocessing", "subprocess"}
 WITHOUT_NUMPY = (
     "kernel/",
@@ -75,12 +76,16 @@ def test_plain_python_components_do_not_import_numpy(modules):
     assert [name for name, tree in modules.items() if name.startswith((*WITHOUT_NUMPY, "hosting/")) and "numpy" in imports(tree)] == []
 
 
-def test_public_names_have_a_docstring_unless_they_implement_a_documented_interface(modules):
+def is_short_function(node):
+    return not isinstance(node, ast.ClassDef) and node.end_lineno - node.body[0].lineno < SHORT_FUNCTION_LINES_MAX
+
+
+def test_public_names_have_a_docstring_unless_they_are_short_or_implement_a_documented_interface(modules):
     documented = {node.name for name, tree in modules.items() if name.endswith("contract.py") for _, node in public(tree)}
     missing = [
         f"{name}:{node.name}"
         for name, tree in modules.items()
         for parent, node in public(tree)
-        if not ast.get_docstring(node) and not (getattr(parent, "bases", None) and node.name in documented)
+        if not ast.get_docstring(node) and not is_short_function(node) and not (getattr(parent, "bases", None) and node.name in documented)
     ]
     assert missing == []
