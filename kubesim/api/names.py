@@ -327,7 +327,6 @@ def check_percent(text: str) -> list[str]:
 
 
 def is_percent(text: str) -> bool:
-    """Whether the text is a percentage."""
     return _is_percent(text) is not None
 
 

@@ -14,7 +14,6 @@ _COPY_ANNOTATION = re.compile(r"last-(applied|handled)-configuration")
 
 
 def is_secret(obj: Mapping[str, Any]) -> bool:
-    """Whether an object is a Secret."""
     return obj.get("kind") == "Secret"
 
 

@@ -198,7 +198,6 @@ class FieldTracker:
         return candidate if sorted(map(_json_without_time, new_entries)) == sorted(map(_json_without_time, old_entries)) else obj
 
     def _manager_name(self, request: Request) -> str:
-        """The field manager of a request."""
         name = request.options.get("fieldManager") or request.options.get("defaultManager")
         if not name and request.user.startswith(NODE_USER_PREFIX):
             return "kubelet"

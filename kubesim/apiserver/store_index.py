@@ -5,7 +5,7 @@ An index is built when it is first read. Each later read applies the store's cha
 
 from collections.abc import Callable, Collection, Hashable, Iterable
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.meta import labels_of, namespace_of
@@ -23,9 +23,6 @@ class Index(Protocol):
 
     def update(self, key: bytes, obj: Object | None) -> None:
         """Add or replace an object, or remove it with None. The key may be unknown."""
-
-
-SomeIndex = TypeVar("SomeIndex", bound=Index)
 
 
 class TermIndex:
@@ -51,7 +48,6 @@ class TermIndex:
                 self._keys.setdefault(entry, set()).add(key)
 
     def keys(self, namespace: str, term: Hashable) -> Collection[bytes]:
-        """Return the keys of the objects that have a term."""
         return self._keys.get((namespace, term), ())
 
 
@@ -129,7 +125,7 @@ class StoreIndexes:
         self._store = store
         self._built: dict[tuple[bytes, type], _Built] = {}
 
-    def of(self, resource: Resource, kind: type[SomeIndex]) -> SomeIndex:
+    def of[SomeIndex: Index](self, resource: Resource, kind: type[SomeIndex]) -> SomeIndex:
         """Return the up-to-date index of a kind over a resource."""
         store = self._store()
         start, end = resource.whole_range

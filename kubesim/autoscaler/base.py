@@ -42,7 +42,6 @@ REMOVAL_PENDING_REASONS: set[Reason] = {
 
 
 def has_taint(node: Node, key: str) -> bool:
-    """Return whether a node has a taint with this key."""
     return any(taint["key"] == key for taint in node.obj.get("spec", {}).get("taints") or ())
 
 

@@ -19,7 +19,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import filterfalse
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from kubesim._core.apiserver.delivery import TRACKED_FIELDS_MAX, Cache, Index, TrackedFields
 from kubesim.api.memo import NAMES_CACHED
@@ -33,7 +33,6 @@ Handler = Callable[[Object | None, Object | None], Any]
 KeyedHandler = Callable[[str, Object | None, Object | None], Any]
 IndexFunction = Callable[[Object], Iterable[str]]
 SetUp = Callable[["Informer"], object]  # adds handlers or indexes to an informer; see ``InformerFactory.when_needed``
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 # The bits of ``Informer.changed``, the mask that describes the change being delivered. They must match ``_core/apiserver/delivery.pyx``.
 CHANGED = 1  # the object was updated
@@ -46,7 +45,7 @@ FIRST_SIGNAL = FIRST_FIELD_BIT << TRACKED_FIELDS_MAX
 _tracked_fields_of: Callable[[str], TrackedFields] = lru_cache(NAMES_CACHED)(lambda resource: TrackedFields())
 
 
-def reads_fields(*paths: str) -> Callable[[Function], Function]:
+def reads_fields[Function: Callable[..., Any]](*paths: str) -> Callable[[Function], Function]:
     """Declare that a function reads only these fields of an object, such as "spec" or "metadata.labels", besides its name and namespace.
 
     It is then called for each add and delete, but for an update only if one of the fields is no longer the identical Python object.
@@ -62,7 +61,7 @@ def reads_fields(*paths: str) -> Callable[[Function], Function]:
     return decorate
 
 
-def requires_spec_field(field: str) -> Callable[[Function], Function]:
+def requires_spec_field[Function: Callable[..., Any]](field: str) -> Callable[[Function], Function]:
     """Declare that a function ignores objects whose ``spec`` lacks this field. For an index, no update may add or remove the field."""
 
     def decorate(function: Function) -> Function:
@@ -72,7 +71,7 @@ def requires_spec_field(field: str) -> Callable[[Function], Function]:
     return decorate
 
 
-def only_while_any(resource: str) -> Callable[[Function], Function]:
+def only_while_any[Function: Callable[..., Any]](resource: str) -> Callable[[Function], Function]:
     """Declare that a mapper returns no keys while ``resource`` has no objects, so that it can be skipped then."""
 
     def decorate(function: Function) -> Function:
@@ -82,7 +81,7 @@ def only_while_any(resource: str) -> Callable[[Function], Function]:
     return decorate
 
 
-def triggered_by(signal: int) -> Callable[[Function], Function]:
+def triggered_by[Function: Callable[..., Any]](signal: int) -> Callable[[Function], Function]:
     """Declare that a handler is called only for changes whose mask, ``Informer.changed``, has a bit of ``signal``.
 
     ``signal`` is a bit such as ``DELETED``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets.

@@ -8,7 +8,7 @@ that they made are in the journal.
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial, wraps
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from kubesim._core.kernel.long_call import CHANGE, LongCall
 from kubesim.cluster.callbacks import CALLER
@@ -18,7 +18,6 @@ from kubesim.hosting.threads.current import check_alive
 from kubesim.kernel.loop import Kernel
 
 CALLS_MAX = 200_000
-Component = TypeVar("Component")
 
 
 class Call(NamedTuple):
@@ -77,7 +76,7 @@ class Journal:
         finally:
             self._in_call = False
 
-    def track(self, component: Component, locate: Callable[[Any], Any], *methods: str) -> Component:
+    def track[Component](self, component: Component, locate: Callable[[Any], Any], *methods: str) -> Component:
         """Record the calls of ``methods`` on an object that the cluster hands out to the user, and return that object.
 
         During a replay, ``locate(new_cluster)`` returns the corresponding object, on which the calls are repeated.

@@ -46,7 +46,6 @@ class NetworkObjects:
         return self._find("services", _ServicesByAddress, ip)
 
     def slices_of(self, service_key: str) -> list[Object]:
-        """Return the EndpointSlices of a Service."""
         namespace, name = split_key(service_key)
         return self._find(SLICES, ByLabel, (SERVICE_NAME, name), namespace)
 

@@ -16,7 +16,6 @@ RESOURCE = "replicationcontrollers"
 
 
 def selector_of(controller: Object) -> Selector:
-    """The selector of a ReplicationController."""
     return from_labels(controller["spec"]["selector"])
 
 

@@ -21,7 +21,6 @@ FOREVER = None  # a toleration without a time limit
 
 
 def no_execute_taints(node: Object | None) -> list[Object]:
-    """The NoExecute taints of a node."""
     taints = ((node.get("spec") or {}).get("taints") or ()) if node is not None else ()
     return [taint for taint in taints if taint["effect"] == "NoExecute"]
 

@@ -138,7 +138,6 @@ def _is_torn(data: bytes, offset: int) -> bool:
 
 
 def hard_state_payload(term: int, vote: int, commit: int) -> bytes:
-    """Encode a hard state."""
     return _HARD_STATE.pack(term, vote, commit)
 
 

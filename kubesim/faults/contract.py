@@ -7,7 +7,7 @@ fault that caused it ends, so faults can overlap. It draws random numbers only f
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from kubesim.api.kinds.contract import Kind as ApiKind
 from kubesim.api.problems import Problem
@@ -26,7 +26,6 @@ from kubesim.types import Object
 Parameters = Mapping[str, Any]
 Begin = Callable[["Target", Parameters, Stream], Undo | None]
 Eviction = Callable[[], bool]  # tries to evict one Pod, and returns False if that must be tried again
-Victim = TypeVar("Victim")
 SEED_MAX = 2**64 - 1
 CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 
@@ -88,7 +87,7 @@ class FaultInjector(Protocol):
     def begin(self, fault: "Fault") -> int:
         """Begin a fault at once, and return its number."""
 
-    def choose_victims(self, candidates: list[Victim], count: int, stream: Stream) -> list[Victim]:
+    def choose_victims[Victim](self, candidates: list[Victim], count: int, stream: Stream) -> list[Victim]:
         """Return ``count`` of the candidates at random."""
 
     def end(self, number: int) -> None:

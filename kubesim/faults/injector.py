@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api.problems import Problem
 from kubesim.faults.api import KINDS as API_KINDS
-from kubesim.faults.contract import Fault, Recurrence, SpendingUndo, Target, Undo, Victim
+from kubesim.faults.contract import Fault, Recurrence, SpendingUndo, Target, Undo
 from kubesim.faults.node_sets import nodes_switched_off
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.rng import Stream
@@ -112,7 +112,7 @@ class Injector:
         self._stream_counts[name] += 1
         return self.target.kernel.rng(f"{name}/{self._stream_counts[name]}")
 
-    def choose_victims(self, candidates: list[Victim], count: int, stream: Stream) -> list[Victim]:
+    def choose_victims[Victim](self, candidates: list[Victim], count: int, stream: Stream) -> list[Victim]:
         """Return ``count`` of the candidates at random, or all if there are no more. ``candidates`` is shuffled."""
         stream.shuffle(candidates)
         if count < len(candidates):

@@ -5,14 +5,13 @@ import random
 from collections.abc import Callable, Iterable
 from functools import partial
 from numbers import Integral
-from typing import NoReturn, Self, SupportsIndex, TypeVar
+from typing import NoReturn, Self, SupportsIndex
 
 from kubesim._base.callables import check_sync_function, check_sync_result
 from kubesim.drive.session import check_intact
 from kubesim.errors import ForkError
 from kubesim.kernel.loop import Kernel
 
-Result = TypeVar("Result")
 SEED_MAX = 2**64 - 1
 
 
@@ -34,7 +33,7 @@ class Branching:
     def _reseed(self, seed: int) -> None:
         self._branch_kernel().reseed(seed)
 
-    def branch(
+    def branch[Result](
         self, function: Callable[[Self], Result], seed: int | None = None, *, progress: Callable[[str], object] | None = None
     ) -> Result:
         """Call ``function(copy)`` on an exact copy, including faults and callbacks, and return the result. The original does not change.
@@ -54,7 +53,7 @@ class Branching:
         """
         return self._run_branches([(function, seed)], workers=1, progress=progress)[0]
 
-    def branches(
+    def branches[Result](
         self,
         functions: Callable[[Self], Result] | Iterable[Callable[[Self], Result]],
         seeds: int | Iterable[int | None] | None = None,
@@ -79,7 +78,7 @@ class Branching:
             raise ValueError(f"workers is {workers!r}; expected 1 or more")
         return self._run_branches(_pair_with_seeds(functions, seeds), workers or cpu_count(), progress)
 
-    def _run_branches(
+    def _run_branches[Result](
         self, pairs: list[tuple[Callable[[Self], Result], int | None]], workers: int, progress: Callable[[str], object] | None
     ) -> list[Result]:
         from kubesim.forking.child_process import in_children  # multiprocessing is slow to import
@@ -96,7 +95,7 @@ class Branching:
             names = [f"the branch of the simulation with seed {self._branch_kernel().seed}"]
         return in_children((partial(self._call_in_child, *pair) for pair in pairs), workers, progress, names)
 
-    def _call_in_child(self, function: Callable[[Self], Result], seed: int | None) -> Result:
+    def _call_in_child[Result](self, function: Callable[[Self], Result], seed: int | None) -> Result:
         if seed is not None:
             self._reseed(int(seed))
             random.seed(self._branch_kernel().seed)

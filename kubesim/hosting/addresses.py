@@ -15,6 +15,5 @@ def parse_address(host: str) -> Address | None:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a host is known to be loopback."""
     address = parse_address(host)
     return address.is_loopback if address else host.lower().rstrip(".") == "localhost"

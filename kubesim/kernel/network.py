@@ -97,7 +97,6 @@ class Network(Router):
         return link
 
     def is_up(self, host: str) -> bool:
-        """Whether a host is up."""
         self._require_host(host)
         return host not in self._down
 

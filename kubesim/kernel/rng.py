@@ -45,7 +45,6 @@ class Series:
             self.temporary.clear()
 
     def forget(self, key: str) -> None:
-        """Forget one series."""
         self.counts.pop(key, None)
         self.gaps.pop(key, None)
         self.temporary.pop(key, None)
@@ -80,7 +79,6 @@ class Streams:
         self._streams: dict[str, Stream] = {}
 
     def stream(self, name: str) -> Stream:
-        """Return the stream of this name."""
         stream = self._streams.get(name)
         if stream is None:
             stream = self._streams[name] = Stream(self.seed, name)

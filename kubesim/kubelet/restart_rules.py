@@ -71,7 +71,6 @@ def matching_action(container: Container) -> str:
 
 
 def triggers_restart_all(container: Container) -> bool:
-    """Whether this container's exit triggers RestartAllContainers."""
     return matching_action(container) == RESTART_ALL
 
 

@@ -25,7 +25,6 @@ NO_EXECUTE_TOLERATION = {"operator": "Exists", "effect": "NoExecute"}
 
 
 def is_mirror(pod: Object) -> bool:
-    """Whether a Pod is a mirror Pod."""
     return MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
 
 
@@ -138,7 +137,6 @@ class StaticPodWorker(PodWorker):
 
 
 def delete_mirror(node: PodHost, mirror: Object) -> None:
-    """Delete a mirror Pod at once."""
     metadata = mirror["metadata"]
     options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
     node.link.send(Request("delete", "pods", metadata["namespace"], metadata["name"], options=options, user=node.user))

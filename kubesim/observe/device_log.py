@@ -35,7 +35,6 @@ class DeviceLog:
         self.devices_by_pod: dict[int, dict[str, list[str]]] = {}
 
     def on_write(self, time_ns: int, resource: str, obj: Object, is_removed: bool = False) -> None:
-        """Record a write."""
         key = resource, name_of(obj)
         if resource == CLAIMS:
             for record in filter(None, (self._pods.get(each["uid"]) for each in consumers_of(obj))):

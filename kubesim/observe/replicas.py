@@ -103,7 +103,6 @@ class Replicas(ServingPods[Group]):
         return self.endpoints is not None
 
     def serves(self, uid: str) -> bool:
-        """Whether a Pod serves."""
         return uid in self.tracked_pods and self.tracked_pods[uid].serves
 
     def members(self, workload: Group) -> list[TrackedPod]:

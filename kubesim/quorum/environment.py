@@ -7,7 +7,7 @@ quorum is *served* when real etcd clients can connect to it (``Quorum.serve``).
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from kubesim.etcd.members.member import Member
 from kubesim.etcd.requests import Request
@@ -24,7 +24,6 @@ from kubesim.quorum.client_host import ClientHost
 from kubesim.quorum.linearizability.recorder import Recorder
 from kubesim.quorum.traffic import Traffic
 
-Result = TypeVar("Result")
 ADDRESS_SUFFIX = "/etcd"  # a member's address in the simulated network is its name followed by this
 
 
@@ -38,7 +37,7 @@ class Driver:
         """Keep other threads from running the kernel inside this block."""
         return nullcontext()
 
-    def wait(self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
+    def wait[Result](self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
         """Call ``start(done)``, advance time until ``done(result)`` is called, and return the result. Raises TimeoutError."""
         return wait(self.kernel, start, timeout_ns)
 
@@ -128,7 +127,6 @@ class Environment:
 
 
 def member_name(address: str) -> str:
-    """Return the name of the member with this network address."""
     return address.removesuffix(ADDRESS_SUFFIX)
 
 

@@ -101,7 +101,6 @@ class QuorumTarget:
         return list(self._hosts)
 
     def host(self, name: str) -> Host:
-        """Return the host with this name."""
         return self._hosts[name]
 
     def crash(self, component: str, host: str) -> Undo:

@@ -123,7 +123,6 @@ def _span_layout(spans: Sequence[Span], end: float) -> dict[str, Any]:
 
 
 def bar_chart(title: str, categories: Sequence[str], groups: Mapping[str, Sequence[float]], x_title: str = "", y_title: str = "") -> Chart:
-    """One bar per category and group."""
     names = [label(category) for category in categories]
     bar = {"type": "bar", "x": names, "textposition": "outside", "cliponaxis": False, "hoverinfo": "y+name"}
     data = [

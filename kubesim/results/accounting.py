@@ -25,7 +25,6 @@ def accounting(trace: Trace, arrived_count: int) -> Table:
 
 
 def totals_row(part: str, totals: WorkTotals) -> dict[str, object]:
-    """Return one row of the table."""
     reason, rows, core_hours, gpu_hours = totals
     return {"part": part, "reason": reason, "rows": rows, "core_hours": _rounded(core_hours), "gpu_hours": _rounded(gpu_hours)}
 

@@ -112,7 +112,6 @@ def as_array(column: Column) -> Any:
 
 
 def take_rows(column: Column, rows: Any) -> Column:
-    """Return some rows of a column."""
     return DictEncoded(column.codes[rows], column.values) if isinstance(column, DictEncoded) else column[rows]
 
 

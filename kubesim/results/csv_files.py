@@ -22,7 +22,6 @@ CellReader = Callable[[slice], bytes | list[str]]  # returns some rows of a colu
 
 
 def write_csv(file: IO[bytes], columns: Mapping[str, Column], rows_at_once: int) -> None:
-    """Write a header and the rows."""
     if not columns:
         return
     file.write(",".join(map(cell_text, columns)).encode() + b"\r\n")

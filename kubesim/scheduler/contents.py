@@ -112,7 +112,6 @@ class EngineState:
 
     @property
     def node_count(self) -> int:
-        """The number of nodes."""
         return self.table.node_count
 
     @property
@@ -127,7 +126,6 @@ class EngineState:
 
     @property
     def is_in_trial(self) -> bool:
-        """Whether a trial is open."""
         return bool(self.open_trials)
 
     def row_of(self, node_name: str) -> int:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from kubesim.api.kinds import kinds_of
 from kubesim.api.meta import PLACEHOLDER_ANNOTATION, key, key_of, uid_of
@@ -29,7 +29,6 @@ UNREAD = "the scheduler or a controller may depend on what kubesim cannot read"
 OVERDUE_NS = MINUTE  # a dumped Pod that is this far past its grace period is stuck
 EXAMPLES_MAX = 3
 FORBIDDEN_WARNING = "listing {} was forbidden, so the dump lacks them"  # stored dumps are recognised by this text
-T = TypeVar("T")
 
 
 class SnapshotError(Error, ValueError):
@@ -90,7 +89,7 @@ class Snapshot:
     control_plane: Object = field(default_factory=dict)
     draws: Object = field(default_factory=dict)
 
-    def derived(self, make: Callable[["Snapshot"], T]) -> T:
+    def derived[T](self, make: Callable[["Snapshot"], T]) -> T:
         """Return ``make(self)``, which is computed once. Call it only when the snapshot is complete."""
         if make not in self._derived:
             self._derived[make] = make(self)
@@ -129,7 +128,6 @@ class Snapshot:
         return [obj for resource in resources for obj in self.objects.get(resource, {}).values()]
 
     def every_object(self) -> list[Object]:
-        """The objects of all resources."""
         return self.all(*self.objects)
 
     def get(self, resource: str, namespace: str, name: str) -> Object | None:

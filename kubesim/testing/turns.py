@@ -144,5 +144,4 @@ class Turns:
 
 
 def rule_name(rule: Rule) -> str:
-    """Return the name of a rule's method."""
     return str(rule.function.__name__)

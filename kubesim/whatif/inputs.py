@@ -7,7 +7,7 @@ A *dump* is a file with the objects of a real cluster. The user gives it with ``
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kubesim._base.spelling import spell_option
 from kubesim.api.meta import uid_of
@@ -29,7 +29,6 @@ NO_NODES = (
     "there is no dump, so the nodes are made up: large, in three zones, and with the labels that the Pods select; "
     f"or give {spell_option('--nodes')}"
 )
-AnyAnswer = TypeVar("AnyAnswer", bound=Answer)
 
 
 class NewCluster(NamedTuple):
@@ -44,7 +43,7 @@ class Inputs(NamedTuple):
     cluster: Cluster
     manifest: Manifest
 
-    def ask(
+    def ask[AnyAnswer: Answer](
         self, experiment: Callable[[Progress], AnyAnswer], progress: Progress | bool | None, moment: str = "", **options: bool
     ) -> AnyAnswer:
         """Run an experiment on a copy of the cluster. Return its answer, with the names of the inputs and what is assumed of them.

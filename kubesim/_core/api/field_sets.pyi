@@ -1,5 +1,3 @@
-"""Type stubs for the conversions of sets of field paths. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for caches keyed by object identity. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

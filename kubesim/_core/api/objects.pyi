@@ -1,5 +1,3 @@
-"""Type stubs for the readers of common fields. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Sequence
 
 from kubesim.types import Object

@@ -1,5 +1,3 @@
-"""Type stubs for recycled deep copies. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Iterable
 
 from kubesim.types import Object

@@ -1,5 +1,3 @@
-"""Type stubs for the helpers that compare two versions of an object. The .pyx file of the same name has the documentation."""
-
 from kubesim.types import Object
 
 def fields_to_validate(after: Object, before: Object, names: tuple[str, ...]) -> list[str]: ...

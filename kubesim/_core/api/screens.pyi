@@ -1,5 +1,3 @@
-"""Type stubs for the screens of walks over API objects. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Mapping
 
 class SchemaScreen:

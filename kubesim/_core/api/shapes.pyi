@@ -1,5 +1,3 @@
-"""Type stubs for the walks over values and their schema. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for the copying and interning of JSON values. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

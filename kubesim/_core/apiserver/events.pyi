@@ -1,5 +1,3 @@
-"""Type stubs for lazily built Events and their sinks. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for the base classes of selections and watches. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Mapping
 
 from kubesim._core.apiserver.delivery import Event

@@ -1,5 +1,3 @@
-"""Type stubs for ``Moves``, with which an autoscaler tentatively moves Pods between nodes (rows of the node table). See moves.pyx."""
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for pod_tracking.pyx: the compiled base classes with which a node autoscaler tracks Pods and the nodes that they are on."""
-
 from typing import Any
 
 from kubesim._core.autoscaler.records import ColumnsBase, NodeBase, PodBase

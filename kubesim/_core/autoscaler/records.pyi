@@ -1,5 +1,3 @@
-"""Type stubs for records.pyx: the compiled base classes of a node autoscaler's records of nodes and Pods."""
-
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand

@@ -1,5 +1,3 @@
-"""Type stubs for the check that rules out node removals early. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Container
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Type stubs for survey.pyx, which finds the nodes that Karpenter may remove. A node is given by its row in the node table."""
+"""A node is given by its row in the node table."""
 
 from typing import Any
 

@@ -1,10 +1,6 @@
-"""Type stubs for the Event correlator. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 from kubesim.types import Object
-
-COMBINED: str
 
 class Recorder:
     link: Any

@@ -1,5 +1,3 @@
-"""Type stubs for a controller's work queue. The .pyx file of the same name has the documentation."""
-
 from collections import deque
 from collections.abc import Callable, KeysView
 

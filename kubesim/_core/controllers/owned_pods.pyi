@@ -1,5 +1,3 @@
-"""Type stubs for the counts of one owner's Pods. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 FINISHED: int

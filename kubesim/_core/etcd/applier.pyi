@@ -1,5 +1,3 @@
-"""Type stubs for the applier of committed requests. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for the backend's size and quota. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Iterable
 from typing import Any
 
@@ -7,8 +5,6 @@ from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import RevisionStore
 
 QUOTA_BYTES: int
-FILE_BYTES_MIN: int
-RECORD_BYTES: int
 
 def stored_bytes(records: Iterable[KeyValue]) -> int: ...
 def quota_cost(kind: str, message: dict[str, Any]) -> int | None: ...

@@ -1,5 +1,3 @@
-"""Type stubs for a simulated member's port and disk. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for the entries and records of the log. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

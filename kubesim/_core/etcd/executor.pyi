@@ -1,5 +1,3 @@
-"""Type stubs for the executor of KV requests. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Iterable
 from typing import Any
 

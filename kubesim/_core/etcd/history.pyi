@@ -1,5 +1,3 @@
-"""Type stubs for the walks over a store's records. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Iterable, Iterator
 
 from kubesim._core.store.records import KeyValue

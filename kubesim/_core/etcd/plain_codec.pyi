@@ -1,5 +1,3 @@
-"""Type stubs for the codec of logs, snapshots and peer messages. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

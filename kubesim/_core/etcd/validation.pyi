@@ -1,5 +1,3 @@
-"""Type stubs for the validation of KV requests. The .pyx file of the same name has the documentation."""
-
 from kubesim._core.etcd.kv_types import Operation
 
 def validate(request: Operation, operations_max: int = ...) -> None: ...

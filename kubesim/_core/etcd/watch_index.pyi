@@ -1,5 +1,3 @@
-"""Type stubs for the index of watched ranges. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 from kubesim._core.store.records import Change

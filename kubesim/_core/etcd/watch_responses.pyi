@@ -1,5 +1,3 @@
-"""Type stubs for the responses of watches. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for the base classes of etcd's watches. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,5 +1,3 @@
-"""Type stubs for the hooks that redirect ``time.sleep`` and the monotonic clocks. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 
 def install(sleep: Callable[[float], object], monotonic: Callable[[], object], monotonic_ns: Callable[[], object]) -> None: ...

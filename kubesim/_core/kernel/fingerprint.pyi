@@ -1,5 +1,3 @@
-"""Type stubs for the 128-bit hash of bytes and JSON values. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 def fnv32a(data: bytes) -> int: ...

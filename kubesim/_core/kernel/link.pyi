@@ -1,5 +1,3 @@
-"""Type stubs for one direction of a simulated network connection. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 

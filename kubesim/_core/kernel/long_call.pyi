@@ -1,9 +1,5 @@
-"""Type stubs for the way in and out of a long call. The .pyx file of the same name has the documentation."""
-
 from kubesim.kernel.loop import Kernel
 
-HOLD_SECONDS: float
-POSTPONED_OBJECTS_MAX: int
 RUN: str
 CHANGE: str
 CALLBACK: str

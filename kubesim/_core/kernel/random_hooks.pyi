@@ -1,5 +1,3 @@
-"""Type stubs for the hooks that redirect the ``random`` module's generator. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from random import Random
 

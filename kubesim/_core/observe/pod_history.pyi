@@ -1,5 +1,3 @@
-"""Type stubs for the histories of Pods. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Sequence
 from typing import Any, final
 

@@ -1,5 +1,3 @@
-"""Type stubs for the counts of serving Pods. The .pyx file of the same name has the documentation."""
-
 from array import array
 from collections.abc import Callable, Container, Iterable
 from typing import final

@@ -1,5 +1,3 @@
-"""Type stubs for the observers of apiserver writes. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Mapping
 from typing import Any
 

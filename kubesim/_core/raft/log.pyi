@@ -1,5 +1,3 @@
-"""Type stubs for the Raft log and its storage. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Sequence
 
 from kubesim._core.raft.messages import Entry, HardState, Snapshot
@@ -22,7 +20,6 @@ class MemoryStorage:
 
 class RaftLog:
     storage: MemoryStorage
-    unstable_snapshot: Snapshot | None
     unstable_entries: list[Entry]
     unstable_offset: int
     committed: int
@@ -38,6 +35,3 @@ class RaftLog:
     def term(self, index: int) -> int: ...
     def slice(self, low: int, high: int, size_max: int = ...) -> list[Entry]: ...
     def is_up_to_date(self, index: int, term: int) -> bool: ...
-    def commit_to(self, index: int) -> None: ...
-    def maybe_commit(self, index: int, term: int) -> bool: ...
-    def stable_to(self, index: int, term: int) -> None: ...

@@ -1,9 +1,6 @@
-"""Type stubs for a Raft leader's view of each follower. The .pyx file of the same name has the documentation."""
-
 PROBE: str
 REPLICATE: str
 SNAPSHOT: str
-UNLIMITED_INDEX: int
 
 class Inflights:
     def __init__(self, count_max: int, bytes_max: int = 0) -> None: ...
@@ -14,8 +11,6 @@ class Inflights:
 class Progress:
     match: int
     next: int
-    sent_commit: int
-    pending_snapshot: int
     state: str
     inflights: Inflights
     append_paused: bool
@@ -24,5 +19,3 @@ class Progress:
     def __init__(self, match: int, next_: int, inflights: Inflights, learner: bool = False, recently_active: bool = False) -> None: ...
     def copy(self) -> Progress: ...
     def paused(self) -> bool: ...
-
-def majority_match(voters: list[Progress]) -> int: ...

@@ -1,5 +1,3 @@
-"""Type stubs for the factory that builds the scheduler's Pod records from a trace. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Sequence
 
 from kubesim._core.scheduler.pods import PodInfo

@@ -1,5 +1,3 @@
-"""Type stubs for observer.pyx, which reports the Pods of a trace replay to the node autoscaler."""
-
 from collections.abc import Callable
 
 from kubesim._core.autoscaler.pod_tracking import AutoscalerBase

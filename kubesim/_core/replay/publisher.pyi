@@ -1,5 +1,3 @@
-"""Type stubs for publisher.pyx, which records the scheduler's outcomes when a workload trace is replayed without an API server."""
-
 from collections.abc import Callable
 
 from kubesim._core.replay.store import DirectPodStore

@@ -1,5 +1,3 @@
-from collections.abc import Callable
-
 from kubesim._core.replay.attempts import AttemptLog
 from kubesim._core.replay.steps import Actor, Steps
 
@@ -9,4 +7,3 @@ class PodWatch(Actor):
     scheduler: PodHandler
     kubelets: PodHandler
     def __init__(self, steps: Steps, log: AttemptLog, latency_ns: int) -> None: ...
-    def when_sending(self, function: Callable[[], object]) -> None: ...

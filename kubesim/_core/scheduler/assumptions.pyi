@@ -1,5 +1,3 @@
-"""Type stubs for assumptions.pyx, which assumes a Pod on its chosen node in the scheduler's cache and runs the Reserve plugins."""
-
 from kubesim._core.scheduler.cache import Cache
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.nominator import Nominator

@@ -1,5 +1,3 @@
-"""Type stubs for the cache of the resources that each node has available to Pods of a given priority. See availability.pyx."""
-
 import numpy as np
 from numpy.typing import NDArray
 

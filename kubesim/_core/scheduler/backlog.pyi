@@ -1,5 +1,3 @@
-"""Type stubs for the search for unschedulable Pods that are worth retrying. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Hashable
 
 from kubesim._core.scheduler.availability import AvailabilityCache
@@ -30,9 +28,7 @@ class Backlog(Slots):
     events: set[ClusterEvent]
     depends_on_pods: bool
     since: int
-    opened_at: int
     round: int
-    visit_count: int
     gangs: dict[int, WaitingGang]
     on_release: dict[int, list[Callable[[], object]]]
     def __init__(self, availability: AvailabilityCache, screen: BacklogScreen, gpu_plugin: str) -> None: ...

@@ -1,5 +1,3 @@
-"""Type stubs for the scheduler's main loop, which pops Pods in batches. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 
 from kubesim._core.scheduler.cycle import CompiledCycle

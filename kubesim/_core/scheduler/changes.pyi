@@ -1,13 +1,6 @@
-"""Type stubs for tracking which rows (nodes) of the scheduler's node table have changed. changes.pyx has the documentation."""
-
 from collections.abc import Iterable
 
-import numpy as np
-from numpy.typing import NDArray
-
 from kubesim.scheduler.state.node_table import NodeTable
-
-LOG_ENTRIES_MAX: int
 
 class ChangeLog:
     start: int
@@ -20,7 +13,6 @@ class ChangeLog:
 
 class RowChanges:
     clock: int
-    changed_at_N: NDArray[np.int64]
     def __init__(self, table: NodeTable, logs: Iterable[ChangeLog], tracks_amounts: bool = False) -> None: ...
     def read_logs(self) -> int: ...
     def mark(self, rows: Iterable[int]) -> None: ...

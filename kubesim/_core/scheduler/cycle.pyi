@@ -1,8 +1,3 @@
-"""Type stubs for cycle.pyx, the compiled scheduling cycle, which chooses a node for a Pod or explains why none fits.
-
-The .pyx file documents each class and method.
-"""
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,5 +1,3 @@
-"""Type stubs for the result of a scheduling attempt that found no node for a Pod. failure.pyx has the documentation."""
-
 from kubesim._core.scheduler.pods import PodInfo
 
 class Failure:

@@ -1,4 +1,4 @@
-"""Type stubs for fits.pyx, which caches the scheduler's filter results for every node. Only compiled code calls its methods."""
+"""Only compiled code calls its methods."""
 
 from kubesim._core.scheduler.scan import Step
 from kubesim.scheduler.state.arrays import Ints

@@ -1,6 +1,4 @@
-"""Type stubs for gpus.pyx, which tracks the free part of each GPU of each node, so that several Pods can share a GPU.
-
-Amounts are thousandths of a GPU. A Pod's ``share`` is its request for a part of one GPU, and its ``need`` is its whole GPUs or else its
+"""Amounts are thousandths of a GPU. A Pod's ``share`` is its request for a part of one GPU, and its ``need`` is its whole GPUs or else its
 share.
 """
 

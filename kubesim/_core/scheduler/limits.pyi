@@ -1,4 +1,4 @@
-"""Type stubs for limits.pyx, the filters that count other Pods. Python code only names the classes in rules."""
+"""Python code only names the classes in rules."""
 
 VOLUME_BINDING: int
 VOLUME_ZONE: int

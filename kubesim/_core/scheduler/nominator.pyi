@@ -1,5 +1,3 @@
-"""Type stubs for ``Nominator``, which maps the uid of each preempting Pod to its nominated node. See nominator.pyx."""
-
 from collections.abc import Callable, Iterator
 
 from kubesim._core.scheduler.changes import ChangeLog

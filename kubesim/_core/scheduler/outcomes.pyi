@@ -1,7 +1,4 @@
-"""Type stubs for outcomes.pyx, which binds a Pod after its scheduling cycle, or requeues it and preempts for it.
-
-The methods that return ``int`` always return 0; Cython uses the value only to signal exceptions.
-"""
+"""The methods that return ``int`` always return 0; Cython uses the value only to signal exceptions."""
 
 from kubesim._core.scheduler.assumptions import Assumptions
 from kubesim._core.scheduler.failure import Failure

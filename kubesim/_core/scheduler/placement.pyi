@@ -1,6 +1,4 @@
-"""Type stubs for placement.pyx, which tracks the resources that Pods use on each node and reports why a Pod does not fit.
-
-``Rows`` views the node table's arrays, a ``Demand`` holds a Pod's requests, and ``FitKernel`` is the compiled NodeResourcesFit filter.
+"""``Rows`` views the node table's arrays, a ``Demand`` holds a Pod's requests, and ``FitKernel`` is the compiled NodeResourcesFit filter.
 The suffix of an array's name gives its dimensions: N rows (one per node), R resources. The "nonzero" and "scored" amounts are cpu and
 memory as scoring counts them, with a default for containers that request none.
 """

@@ -1,5 +1,3 @@
-"""Type stubs for the scheduler's fast path for Pod updates. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 from kubesim._core.apiserver.delivery import Cache

@@ -9,7 +9,6 @@ class Reads(dict[Any, Reads]):
     def paths(self, prefix: str = "") -> list[str]: ...
 
 class View:
-    is_immutable: bool
     value: Any
     reads: Reads
     children: dict[Any, Any]

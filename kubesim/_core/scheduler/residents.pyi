@@ -1,5 +1,3 @@
-"""Type stubs for adding Pods to the scheduler's node table and removing them. The .pyx file of the same name has the documentation."""
-
 from kubesim._core.scheduler.placement import Rows
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim.scheduler.state.node_table import NodeTable

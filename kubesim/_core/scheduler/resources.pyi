@@ -1,5 +1,3 @@
-"""Type stubs for the compiled resource filter and scores of the scheduler. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Sequence
 
 from kubesim._core.scheduler.placement import Rows
@@ -24,8 +22,4 @@ class ResourceScores:
         scores_change: bool = True,
     ) -> None: ...
     @property
-    def instruction_set(self) -> str: ...
-    @property
     def method(self) -> str: ...
-    @property
-    def doubt_count(self) -> int: ...

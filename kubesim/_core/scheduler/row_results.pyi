@@ -2,8 +2,6 @@ from typing import Any
 
 from kubesim._core.scheduler.scan import Step
 
-CACHED_ARRAYS_MAX: int
-
 class CachedRowResults:
     state: Any
     values_N: Any

@@ -1,7 +1,4 @@
-"""Type stubs for scan.pyx, which filters and scores all nodes for one Pod and has the documentation.
-
-A ``Step`` is one filter or score plugin, and a ``Demand`` is a Pod's resource requests. NO_ROW and UNDECIDED are returned instead of a row.
-"""
+"""A ``Step`` is one filter or score plugin, and a ``Demand`` is a Pod's resource requests. UNDECIDED is returned instead of a row."""
 
 from collections.abc import Callable
 

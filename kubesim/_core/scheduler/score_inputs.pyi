@@ -1,3 +1,1 @@
-USES_C_INTERFACE: bool
-
 class ScoreInputs: ...

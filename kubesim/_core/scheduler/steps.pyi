@@ -1,6 +1,4 @@
-"""Type stubs for the scheduler's compiled filters and scores. steps.pyx has the documentation.
-
-Arrays that end in ``_N`` have an entry per node. ``Counts`` has the number of matching Pods on each node, and a ``Topology`` assigns the
+"""Arrays that end in ``_N`` have an entry per node. ``Counts`` has the number of matching Pods on each node, and a ``Topology`` assigns the
 nodes to domains, such as zones.
 """
 

@@ -1,18 +1,13 @@
-"""Type stubs for the undo log of the scheduler's node table. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 from kubesim._core.scheduler.placement import Demand, Rows
-
-Arguments = TypeVarTuple("Arguments")
-Subject = TypeVar("Subject")
 
 class UndoLog:
     def __init__(self, rows: Rows) -> None: ...
     def mark(self) -> int: ...
-    def record(self, function: Callable[[*Arguments], object], *arguments: *Arguments) -> None: ...
-    def defer(
+    def record[*Arguments](self, function: Callable[[*Arguments], object], *arguments: *Arguments) -> None: ...
+    def defer[Subject](
         self, apply: Callable[[Subject, int], Callable[[], object]], subject: Subject, row: int, demand: Demand | None, sign: int
     ) -> int: ...
     def complete(self) -> int: ...

@@ -1,4 +1,4 @@
-"""Type stubs for verdicts.pyx, which stores the results of the scheduler's filters. An array that ends in ``_N`` has an item per node."""
+"""An array that ends in ``_N`` has an item per node."""
 
 import numpy as np
 from numpy.typing import NDArray

@@ -1,4 +1,4 @@
-"""Type stubs for the entries of the scheduling queue and its list of unschedulable Pods. waiting.pxd describes the fields.
+"""waiting.pxd describes the fields.
 
 A ``Cohort`` is one entry that stands for many unschedulable Pods. The string constants are the values of ``QueuedPod.place``, which says
 in which part of the queue an entry is.
@@ -20,7 +20,6 @@ class QueuedPod:
     info: PodInfo
     place: str
     timestamp_ns: int
-    ticket: int
     attempts: int
     failure_count: int
     error_count: int

@@ -1,5 +1,3 @@
-"""Type stubs for an HTTP/2 connection. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 
 from kubesim._core.server.hpack import Headers

@@ -1,11 +1,7 @@
-"""Type stubs for the calls of gRPC. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 from typing import Any
 
 from kubesim._core.server.streams import Stream
-
-def timeout_ns_of(text: str | None) -> int: ...
 
 class Route:
     def __init__(

@@ -1,5 +1,3 @@
-"""Type stubs for HPACK's decoder. The .pyx file of the same name has the documentation."""
-
 class HpackError(ValueError): ...
 
 class Headers(dict[str, str]):

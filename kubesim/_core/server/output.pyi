@@ -1,5 +1,3 @@
-"""Type stubs for a connection's output. The .pyx file of the same name has the documentation."""
-
 from collections.abc import Callable
 
 class Output:

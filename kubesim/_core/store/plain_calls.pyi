@@ -1,5 +1,3 @@
-"""Type stubs for the put, get, range and delete of ``kubesim.Store``. The .pyx file of the same name has the documentation."""
-
 from kubesim._core.store.records import KeyValue
 from kubesim.types import MaybeNone
 

@@ -1,5 +1,3 @@
-"""Type stubs for the records of the MVCC store. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 from kubesim.types import MaybeNone

@@ -1,5 +1,3 @@
-"""Type stubs for the fast CSV column parser. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 def skip_lines(text: str, start: int, count: int) -> tuple[int, int]: ...

@@ -1,5 +1,3 @@
-"""Type stubs for the tasks of Google's trace. The .pyx file of the same name has the documentation."""
-
 from typing import Any
 
 class TaskEvents:

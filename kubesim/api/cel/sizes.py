@@ -19,11 +19,9 @@ class Range(NamedTuple):
     most: int
 
     def plus(self, other: "Range") -> "Range":
-        """The sum."""
         return Range(min(self.least + other.least, UINT64_MAX), min(self.most + other.most, UINT64_MAX))
 
     def times(self, other: "Range") -> "Range":
-        """The product."""
         return Range(min(self.least * other.least, UINT64_MAX), min(self.most * other.most, UINT64_MAX))
 
     def scaled(self, factor: float) -> "Range":
@@ -60,5 +58,4 @@ class Estimate(NamedTuple):
 
 
 def exactly(number: int) -> Range:
-    """A range of one number."""
     return Range(number, number)

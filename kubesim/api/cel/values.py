@@ -122,7 +122,6 @@ def to_json(value: Any) -> Any:
 
 
 def type_of(value: Any) -> str:
-    """The name of a value's type."""
     for kind, name in _NAMES:
         if isinstance(value, kind):
             return name

@@ -22,7 +22,6 @@ def object_schema(required: Sequence[str] = (), /, **properties: Schema) -> Sche
 
 
 def array_schema(item: Schema) -> Schema:
-    """The schema of a list with this item schema."""
     return {"type": "array", "items": item}
 
 

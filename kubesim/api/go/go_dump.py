@@ -42,7 +42,6 @@ _ZERO_VALUES = {"s": "", "y": "", "i": 0, "l": 0, "n": 0, "b": False, "x": 0, "q
 
 @cache
 def go_name(name: str) -> str:
-    """The Go name of a field."""
     match = _ACRONYM.match(name)
     if match:
         return _MIXED_CASE_NAMES.get(match[0], match[0].upper()) + name[match.end() :]

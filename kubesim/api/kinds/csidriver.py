@@ -102,7 +102,6 @@ STRATEGY = Strategy(
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     if not release.has("VolumeLimitScaling"):
         return STRATEGY
     defaults = {"preventPodSchedulingIfMissing": False}

@@ -293,6 +293,5 @@ STRATEGY = Strategy(
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     replicas_min = 0 if release.has("HPAScaleToZero") else 1
     return replace(STRATEGY, validate=partial(_validate, replicas_min=replicas_min), has_generation=release.has("HPAGeneration"))

@@ -252,7 +252,6 @@ def _validate_update_with_fixed_resources(new: Object, old: Object) -> Sequence[
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     if release.allows("MutablePodResourcesForSuspendedJobs"):
         return STRATEGY
     return replace(STRATEGY, validate_update=_validate_update_with_fixed_resources)

@@ -117,5 +117,4 @@ STRATEGY = Strategy(
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     return STRATEGY if release.has("StrictIPCIDRValidation") else tolerating(STRATEGY, names.HOST_BITS_MESSAGE)

@@ -228,7 +228,6 @@ def _prepare_update_with_pod_resources(new: Object, old: Object) -> Object:
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     if not release.has("PodLevelResourcesFixDefaulting"):
         return STRATEGY
     return replace(

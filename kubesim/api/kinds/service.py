@@ -149,6 +149,5 @@ def _old_name_errors(service: Object) -> Sequence[FieldError]:
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     strategy = STRATEGY if release.allows("RelaxedServiceNameValidation") else replace(STRATEGY, validate_create=_old_name_errors)
     return strategy if release.has("StrictIPCIDRValidation") else tolerating(strategy, names.HOST_BITS_MESSAGE)

@@ -204,5 +204,4 @@ def _default_with_max_unavailable(stateful_set: Object) -> Object:
 
 
 def strategy_in(release: Release) -> Strategy:
-    """Return the strategy of a release."""
     return replace(STRATEGY, default=_default_with_max_unavailable) if release.has("MaxUnavailableStatefulSet") else STRATEGY

@@ -82,7 +82,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def is_default(storage_class: Object) -> bool:
-    """Return whether a class is marked as the default."""
     return any(annotations_of(storage_class).get(annotation) == "true" for annotation in DEFAULT_CLASS_ANNOTATIONS)
 
 

@@ -82,7 +82,6 @@ class Operation:
 
     @property
     def is_dry_run(self) -> bool:
-        """Whether this is a dry run."""
         return bool(self.request.options.get("dryRun"))
 
     @property
@@ -92,7 +91,6 @@ class Operation:
 
     @property
     def is_namespace(self) -> bool:
-        """Whether the object is a Namespace."""
         return self.resource.name == "namespaces"
 
     def external_form(self, obj: Object | None, version: str) -> Object | None:

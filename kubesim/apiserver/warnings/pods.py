@@ -97,7 +97,6 @@ def _volume_warnings(spec: Object, spec_path: str) -> Iterator[str]:
 
 
 def claim_warnings(spec: Object, path: str) -> Iterator[str]:
-    """The warnings about the spec of a claim."""
     for part in ("requests", "limits"):
         yield from common.fractional_byte_warnings((spec.get("resources") or {}).get(part), f"{path}.resources.{part}", ("storage",))
 

@@ -61,7 +61,6 @@ class Variant:
     spec: Object | None = None
 
     def tolerates(self, taints: Sequence[Taint]) -> bool:
-        """Return whether the variant tolerates all of these taints."""
         return tolerates_all(self.tolerations, taints)
 
 

@@ -81,7 +81,6 @@ def warn_if_without_zone(stored: Iterable[Object], warnings: list[Problem]) -> N
 
 
 def start(kubelets: Kubelets, node: Object) -> None:
-    """Start the kubelet of a stored Node."""
     name = node["metadata"]["name"]
     if name in kubelets.nodes:  # a kubelet is left over from a deleted Node of the same name
         kubelets.remove(name, delete_object=False)

@@ -70,7 +70,6 @@ def delete_hook(cluster: HookCluster, hook: Object) -> None:
 
 
 def pods_of(cluster: HookCluster, hook: Object) -> list[Object]:
-    """Return the Pods of a stored hook."""
     peek_all = cluster.parts.apiserver.peek_all
     uids = {uid_of(hook)}
 

@@ -84,7 +84,6 @@ class LocalControlPlane:
 
     @property
     def controller_names(self) -> Collection[str]:
-        """The names of the controllers that run."""
         return [worker.controller.name for worker in self.controllers.workers]
 
     def switch_off(self, names: Collection[str]) -> None:

@@ -419,7 +419,6 @@ class HAControlPlane:
 
     @property
     def controller_names(self) -> Collection[str]:
-        """The names of the controllers that run."""
         return [worker.controller.name for worker in self.controllers.workers]
 
     # -- faults

@@ -38,7 +38,6 @@ def watched_resources(release: Release) -> tuple[str, ...]:
 
 
 def has_finalizer(obj: Object, finalizer: str) -> bool:
-    """Whether the object has the finalizer."""
     return finalizer in finalizers_of(obj)
 
 

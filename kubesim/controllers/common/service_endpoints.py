@@ -105,7 +105,6 @@ def service_key_of(slice_: Object) -> str:
 
 
 def slice_ports_key(slice_: Object) -> PortsKey:
-    """The ports of a slice as a key."""
     ports = slice_.get("ports") or ()
     return tuple((p.get("name") or "", p.get("protocol", "TCP"), p.get("port") or 0, p.get("appProtocol") or "") for p in ports)
 

@@ -42,7 +42,6 @@ def find(conditions: Iterable[Object] | None, type_: str) -> Object | None:
 
 
 def without_condition(conditions: Conditions, type_: str) -> Conditions:
-    """Return the conditions except the one of this type."""
     return [kept for kept in conditions if kept["type"] != type_]
 
 

@@ -314,7 +314,6 @@ class Evaluation:
         return RequestBatch([request], on_success=on_scaled, on_failure=on_error)
 
     def put_condition(self, type_: str, status: str, reason: str, message: str) -> None:
-        """Set a condition."""
         condition = {"type": type_, "status": status, "reason": reason, "message": message}
         self.conditions = set_condition(self.conditions, condition, format_time(self.now_ns))
 

@@ -31,7 +31,6 @@ def kind_of(reference: Object, view: View) -> ServedKind | None:
 
 
 def group_of(reference: Object) -> str:
-    """Return the API group of a reference."""
     api_version: str = reference.get("apiVersion", "")
     return api_version.rpartition("/")[0]
 

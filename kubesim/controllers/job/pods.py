@@ -92,7 +92,6 @@ def absolute_failure_count(pod: Object) -> int:
 
 
 def restarts_of(pod: Object) -> int:
-    """Restarts of all containers of a Pod."""
     status = pod.get("status") or {}
     containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     return sum(container.get("restartCount", 0) for container in containers)

@@ -7,7 +7,7 @@ queue, conflicts, back-off, slow start, and expectations (waiting until the cach
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
@@ -17,8 +17,6 @@ from kubesim.apiserver.requests import Request
 from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.client.workqueue import RETRY_NS_MAX, RETRY_NS_MIN
 from kubesim.types import Object
-
-Derived = TypeVar("Derived")
 
 Mapper = Callable[["View", Object | None, Object | None], Iterable[str]]  # (view, old, new) -> keys to reconcile
 Indexes = Mapping[str, IndexFunction]  # the indexes of one resource, by name
@@ -111,7 +109,7 @@ class View(Protocol):
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
         """Return the objects that the named index files under ``value``, by key, in the order they were first seen."""
 
-    def derived(self, build: Callable[[Any], Derived]) -> Derived:
+    def derived[Derived](self, build: Callable[[Any], Derived]) -> Derived:
         """Return the manager's single instance of ``build(caches)``.
 
         Such a *derived view* is an index over the caches that informer events keep up to date, such as ``owned_pods.OwnedPods``.

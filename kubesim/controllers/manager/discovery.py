@@ -57,7 +57,6 @@ Types = Mapping[tuple[str, str], ServedKind]  # by (apiVersion, kind), with an e
 
 @lru_cache(RELEASES_CACHED)
 def built_in_types(release: Release) -> Types:
-    """Return the types of a release."""
     kinds = {each.resource: each for each in kinds_of(release)}
     served = {name: ServedKind(name, each.group, each.version, each.plural, each.namespaced) for name, each in kinds.items()}
     types = {(each.api_version, each.kind): served[name] for name, each in kinds.items()}

@@ -18,7 +18,6 @@ NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes
 
 
 def first_ordinal(stateful_set: Object) -> int:
-    """Return the StatefulSet's first ordinal."""
     return int((stateful_set["spec"].get("ordinals") or {}).get("start", 0))
 
 
@@ -28,7 +27,6 @@ def replicas_of(stateful_set: Object) -> int:
 
 
 def name_of(stateful_set: Object, ordinal: int) -> str:
-    """Return the name of the Pod with this ordinal."""
     return f"{stateful_set['metadata']['name']}-{ordinal}"
 
 

@@ -135,7 +135,6 @@ class PendingOperations:
         self._due_ns[key] = 0
 
     def drop(self, key: str) -> None:
-        """Cancel an operation."""
         self._due_ns.pop(key, None)
 
 

@@ -51,7 +51,6 @@ async def user_add(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def user_change_password(context: Context, call: Call, message: Fields) -> Fields:
-    """Change a password."""
     if message.get("password"):
         message = await _with_hashed_password(context, message)
     return context.with_header(await context.propose(call, "auth_user_change_password", message))

@@ -16,7 +16,6 @@ from kubesim.etcd.wire.codec import Fields
 
 
 def member_message(context: Context, info: MemberInfo) -> Fields:
-    """Return a member as a message."""
     return {
         "ID": info.member_id,
         "name": context.listed_name(info.name),

@@ -45,7 +45,6 @@ def check_kv(auth: AuthStore, leases: Leases, caller: Caller, kind: str, message
 
 
 def check_range(auth: AuthStore, caller: Caller, message: Fields) -> None:
-    """Check a read of a range."""
     auth.check(caller, READ, message.get("key", b""), message.get("range_end"))
 
 
@@ -59,7 +58,6 @@ def check_put(auth: AuthStore, leases: Leases, caller: Caller, message: Fields) 
 
 
 def check_delete(auth: AuthStore, caller: Caller, message: Fields) -> None:
-    """Check a delete of a range."""
     key, range_end = message.get("key", b""), message.get("range_end")
     auth.check(caller, WRITE, key, range_end)
     if message.get("prev_kv"):

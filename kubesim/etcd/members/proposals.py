@@ -33,7 +33,6 @@ class Proposals:
         self._send(group, self._member.propose_entries, proposed_entries(Proposal, group, requests, sizes_bytes))
 
     def propose_change(self, change: tuple[str, int], request: Request, done: Done) -> None:
-        """Propose a change of members."""
         group = self._register([done])
         self._send(group, self._member.propose_change, ConfChange((change,), context=Proposal(group[0], request)))
 

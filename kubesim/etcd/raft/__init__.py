@@ -31,34 +31,3 @@ from kubesim._core.raft.messages import (
 from kubesim._core.raft.node import Node
 from kubesim._core.raft.progress import REPLICATE, Progress
 from kubesim._core.raft.state import Raft
-
-__all__ = [
-    "CANDIDATE",
-    "CONF_CHANGE",
-    "CONF_CHANGE_V2",
-    "EMPTY_SNAPSHOT",
-    "FOLLOWER",
-    "LEADER",
-    "NONE",
-    "NORMAL",
-    "PRE_CANDIDATE",
-    "REPLICATE",
-    "Compacted",
-    "ConfChange",
-    "ConfState",
-    "Entry",
-    "HardState",
-    "MemoryStorage",
-    "Message",
-    "Node",
-    "Progress",
-    "Raft",
-    "RaftError",
-    "RaftLog",
-    "Ready",
-    "Settings",
-    "Snapshot",
-    "Unavailable",
-    "messages",
-    "quorum",
-]

@@ -230,7 +230,6 @@ class EtcdClient:
 
     @property
     def watches(self) -> list[Watch]:
-        """The open watches."""
         return list(self._watches.values())
 
     def suspend_timers(self) -> None:
@@ -265,7 +264,6 @@ class EtcdClient:
         return watch
 
     def unwatch(self, watch: Watch) -> None:
-        """End a watch."""
         if self._watches.pop(watch.stream, None) is not None:
             self._send(watch.endpoint, ("unwatch", watch.stream))
 

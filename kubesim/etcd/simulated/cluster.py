@@ -115,7 +115,6 @@ class EtcdCluster:
         return list(self.machines)
 
     def member(self, host: str) -> Member:
-        """The member on a host."""
         return self.machines[host].member
 
     @property

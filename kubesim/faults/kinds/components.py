@@ -29,7 +29,6 @@ from kubesim.kernel.rng import Stream
 
 
 def _crash_or_pause(kind: str, target: Target, parameters: Parameters, stream: Stream) -> Undo | None:
-    """Crash or pause a process."""
     name = parameters["component"]
     if name == "kubelet":
         agents = existing_agents(kind, target, [parameters["node"]])

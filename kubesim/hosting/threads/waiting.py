@@ -5,7 +5,7 @@ resumed later. Any other caller, such as a test, runs the kernel's events itself
 """
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim._core.kernel.long_call import LongCall, raise_held
@@ -13,8 +13,7 @@ from kubesim.hosting.threads.current import current, in_process
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
 
-Result = TypeVar("Result")
-Start = Callable[[Callable[[Result], None]], object]  # starts an operation, and takes the callback that receives its result
+type Start[Result] = Callable[[Callable[[Result], None]], object]  # starts an operation, and takes the callback that receives its result
 POLL_NS = MILLISECOND  # the shortest interval at which ``wait_until`` polls
 POLL_DIVISOR = 20  # the interval grows to 1/20 of the time waited so far
 

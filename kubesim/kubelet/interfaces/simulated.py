@@ -152,7 +152,6 @@ class SimulatedRuntime:
         self.behaviours: dict[str, PodBehaviour] = {}  # by uid, for the Pods whose behaviour is not the default
 
     def set_behaviour(self, uid: str, behaviour: PodBehaviour) -> None:
-        """Set the behaviour of a Pod's containers."""
         if behaviour.is_default:
             self.behaviours.pop(uid, None)
         else:

@@ -77,12 +77,10 @@ class Stages:
 
     @property
     def applies_to_pods(self) -> bool:
-        """Whether any Stage applies to Pods."""
         return bool(self._by_resource.get("pods"))
 
     @property
     def applies_to_nodes(self) -> bool:
-        """Whether any Stage applies to Nodes."""
         return bool(self._by_resource.get("nodes"))
 
     def _watch(self, resource: str, handler: Callable[[Object | None, Object | None], None]) -> None:

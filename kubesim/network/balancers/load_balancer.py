@@ -34,7 +34,6 @@ class VirtualAddress:
         self.moves: list[tuple[int, str]] = []  # (time, the new holder)
 
     def claim(self, host: str) -> None:
-        """Take the address."""
         if host != self.holder:
             self.holder = host
             self.moves.append((self._kernel.now_ns, host))

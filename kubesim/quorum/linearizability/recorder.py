@@ -5,7 +5,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 from itertools import count
-from typing import NoReturn, TypeVar, cast
+from typing import NoReturn, cast
 
 from kubesim._base.callables import signature_of
 from kubesim.quorum.linearizability.calls import Call, Calls
@@ -13,7 +13,6 @@ from kubesim.quorum.linearizability.model import Invocation, Model
 from kubesim.quorum.linearizability.search import first_failure
 from kubesim.quorum.linearizability.witness import explain
 
-Subject = TypeVar("Subject")
 Where = Callable[[], tuple[str, float | None]]  # returns the caller's host, and the time in seconds
 # Python looks these up on the class, so ``__getattr__`` is not asked for them.
 SPECIAL_METHODS = ("__bool__", "__len__", "__contains__", "__getitem__", "__setitem__", "__delitem__")
@@ -67,7 +66,7 @@ class Recorder:
         with self._recording(Invocation(operation, arguments, {}), key) as call:
             yield call
 
-    def wrap(self, subject: Subject, *, key: Hashable = None) -> Subject:
+    def wrap[Subject](self, subject: Subject, *, key: Hashable = None) -> Subject:
         """Return a proxy of your object that records each call of a method that the model has too, plain or ``async``.
 
         That includes the methods behind ``len``, ``in`` and ``[]``. Calls that the object makes on itself are not recorded.

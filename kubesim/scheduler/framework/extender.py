@@ -10,7 +10,7 @@ Upstream: pkg/scheduler/extender.go.
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -30,7 +30,6 @@ from kubesim.scheduler.framework.extender_messages import (
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo
 from kubesim.types import Object
 
-Result = TypeVar("Result")
 Transport = Callable[[str, Object, int], Any]  # (url, body, timeout_ns) -> the decoded response; raises OSError
 TIMEOUT_NS = 5 * SECOND
 SCORE_SCALE = 10  # an extender scores from 0 to 10, a plugin from 0 to 100
@@ -159,7 +158,7 @@ class ExtenderClient:
         self.errors_by_pod.pop(pod.uid, None)
         return ""
 
-    def call(self, verb: str, body: dict[str, Any], read: Callable[[Any], Result]) -> Result:
+    def call[Result](self, verb: str, body: dict[str, Any], read: Callable[[Any], Result]) -> Result:
         """Call a verb, and return what ``read`` makes of the response. Raises ExtenderError."""
         url = f"{self.config.url.rstrip('/')}/{verb}"
         has_callers_alarm = is_alarm_set()

@@ -11,15 +11,3 @@ from kubesim.scheduler.loop.dry_run import (
     gang_fits_by_preemption,
 )
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-
-__all__ = [
-    "DryRun",
-    "Limits",
-    "SchedulingLoop",
-    "are_filters_node_local",
-    "are_filters_pure",
-    "feasible_in_any_domain_N",
-    "foretells_nodes",
-    "gang_fits_by_preemption",
-    "node_changes",
-]

@@ -402,7 +402,6 @@ class Framework:
         return next((outcome for outcome in outcomes if outcome is not None), None)
 
     def run_post_bind(self, pod: PodInfo, row: int) -> None:
-        """Run PostBind."""
         for plugin in self.post_bind:
             plugin.post_bind(pod, row)
 

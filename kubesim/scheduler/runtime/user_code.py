@@ -87,7 +87,6 @@ class UserCode:
 
     @property
     def has_stateful_scores(self) -> bool:
-        """Whether any score is stateful."""
         return self._has_other_scores or any(map(is_score_stateful, self._scores))
 
     def first_of(self, names: Collection[str]) -> str:

@@ -5,7 +5,7 @@ Plugins use both to build *steps*, the compiled filters and scores of a scheduli
 """
 
 from collections.abc import Callable, Hashable
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -19,7 +19,6 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.toleration import NO_EXECUTE, NO_SCHEDULE, first_untolerated
 
 ENTRIES_MAX = 256  # each entry takes up to about 20 bytes per node
-T = TypeVar("T")
 
 
 class DomainCache:
@@ -37,7 +36,7 @@ class DomainCache:
             self._version = version
             self._entries.clear()
 
-    def cached(self, key: Hashable, compute: Callable[..., T], *arguments: Any) -> T:
+    def cached[T](self, key: Hashable, compute: Callable[..., T], *arguments: Any) -> T:
         """``compute(*arguments)``, called once per key until a node changes."""
         found: T | None = self._entries.get(key)
         if found is None:

@@ -105,7 +105,6 @@ def compile_labels(labels: Labels | None) -> Term:
 
 
 def term_matches(term: Term, labels: Labels, name: str) -> bool:
-    """Whether a term matches one node."""
     return bool(term) and requirements_match(term, labels, name)
 
 

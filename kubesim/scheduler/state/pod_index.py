@@ -73,7 +73,6 @@ class AffinityTerm(NamedTuple):
         return self.applies_to_namespace(namespace, namespace_labels) and selector_of(self.requirements).matches(labels)
 
     def applies_to_namespace(self, namespace: str, namespace_labels: Labels) -> bool:
-        """Return whether the term applies to a namespace."""
         return namespace in self.namespaces or selector_of(self.namespace_requirements).matches(namespace_labels)
 
 

@@ -68,7 +68,6 @@ class _TemplateWithoutAffinity(Template):
     """A DaemonSet Pod template that omits the node affinity which ties a Pod to its node."""
 
     def pod_for(self, node_name: str) -> Object:
-        """Return the Pod without its affinity."""
         pod = super().pod_for(node_name)
         return {**pod, "spec": {key: value for key, value in pod["spec"].items() if key != "affinity"}}
 

@@ -15,7 +15,7 @@ import traceback
 from collections import Counter
 from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 from kubesim.api import resource_metrics
 from kubesim.api.errors import ApiError, bad_request, too_large
@@ -71,7 +71,6 @@ from kubesim.server.apiserver.storage.remote import ExternalEtcd
 from kubesim.server.apiserver.watch_server import WatchServer
 from kubesim.server.apiserver.watching import WatchStream
 
-T = TypeVar("T")
 Scope = MutableMapping[str, Any]
 
 READ_METHODS = ("GET", "HEAD")
@@ -243,7 +242,7 @@ class App:
             self.wake()
         return await self.run_until_complete(self.handle, call)
 
-    async def run_until_complete(self, function: Callable[[Call], T], call: Call) -> T:
+    async def run_until_complete[T](self, function: Callable[[Call], T], call: Call) -> T:
         """Return ``function(call)``. Whenever it raises ``Suspended``, await the result and call it again. Raises ApiError."""
         while True:
             self.is_handling = True

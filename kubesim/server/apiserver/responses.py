@@ -36,13 +36,11 @@ class DroppedConnection:
         self._abort = abort
 
     def abort(self) -> None:
-        """Drop the connection."""
         if self._abort is not None:
             self._abort()
 
 
 def text_response(body: str, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Response:
-    """A plain text response."""
     return Response(status, body.encode(), TEXT, headers)
 
 

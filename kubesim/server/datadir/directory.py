@@ -71,7 +71,6 @@ class Directory:
         return sorted((int(path.stem, 16), path) for path in self.wal.glob(f"{NUMBER_GLOB}.wal"))
 
     def segment_path(self, number: int) -> Path:
-        """Return the path of a segment."""
         return self.wal / f"{number:016x}.wal"
 
     def snapshots(self) -> list[tuple[int, Path]]:

@@ -87,7 +87,6 @@ class Flags:
 
     @property
     def directory(self) -> Path:
-        """The data directory."""
         return Path(self.data_dir or f"{self.name}.etcd")
 
     def check(self) -> None:
@@ -168,7 +167,6 @@ class Flags:
         return (PERIODIC, duration_ns) if duration_ns else None
 
     def api_settings(self) -> "ApiSettings":
-        """Return the settings of the API."""
         from kubesim.etcd.api.context import ApiSettings
 
         return ApiSettings(
@@ -181,7 +179,6 @@ class Flags:
         )
 
     def member_settings(self) -> "MemberSettings":
-        """Return the settings of the member."""
         from kubesim.etcd.members.member_settings import MemberSettings
 
         return MemberSettings(

@@ -121,7 +121,6 @@ class StreamingCall:
         self._has_ended = False
 
     def start(self) -> None:
-        """Start the call."""
         try:
             call = call_metadata(self._headers)
             self._exchange = opener_of(self._context, self._method)(call, self)
@@ -159,12 +158,10 @@ class StreamingCall:
             self._exchange.resume()
 
     def send(self, message: Fields) -> None:
-        """Send a response."""
         if not self._has_ended:
             self._write(200, b'{"result":' + to_json(self._method.response, message) + b"}")
 
     def end(self, error: Exception | None) -> None:
-        """End the stream."""
         if self._has_ended:
             return
         self._has_ended = True

@@ -45,7 +45,6 @@ class HeldRequests:
 
     @property
     def must_wait(self) -> bool:
-        """Whether a new request has to be held."""
         return self._plane is not None and self._plane.has_outage and not self._is_awaited and not self.is_exempt()
 
     @property

@@ -29,7 +29,6 @@ class HeldLeases:
             self._renewed[key] = _holder(lease)
 
     def holds(self, namespace: str, name: str) -> bool:
-        """Whether the program holds a Lease."""
         return (namespace, name) in self._written
 
     def release(self) -> None:

@@ -8,7 +8,7 @@ operator's webhook is down is sent again. A call of the form ``Cluster.run_for(c
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from kubesim.api.errors import ApiError, WebhookFailed
 from kubesim.api.problems import ManifestError
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
 RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
 WEBHOOK_RETRY_DELAYS = ("3s", "10s", "30s", "1m")  # together, they outlast a crash and the restarts that may follow it
-Result = TypeVar("Result")
 
 
 class NeedsWallClock(BaseException):
@@ -149,7 +148,7 @@ class ExploredCluster(Cluster):
         self._exploration_run.note_request(resource)
         return super()._can_read_store(resource)
 
-    def _retrying(self, send: Callable[[], Result]) -> Result:
+    def _retrying[Result](self, send: Callable[[], Result]) -> Result:
         """Send a request of the scenario again, as a user would, while a fault keeps the operator from serving its webhook."""
         for delay in WEBHOOK_RETRY_DELAYS:
             try:

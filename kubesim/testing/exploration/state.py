@@ -91,7 +91,6 @@ class State:
 
     @cached_property
     def objects_by_uid(self) -> dict[str, Object]:
-        """The objects by uid."""
         return {meta.uid_of(obj): obj for objects in self.objects.values() for obj in objects}
 
     @cached_property

@@ -53,7 +53,6 @@ class Write(NamedTuple):
 
     @property
     def uid(self) -> str:
-        """The uid of the object."""
         return meta.uid_of(self.obj)
 
     @property
@@ -165,12 +164,10 @@ class Trace:
 
     @property
     def scenario_writes(self) -> list[Write]:
-        """The writes of the scenario."""
         return [write for write in self.writes if write.user == USER]
 
     @property
     def controller_writes(self) -> list[Write]:
-        """The writes of the controllers."""
         return [write for write in self.writes if write.user != USER]
 
     @property
@@ -180,7 +177,6 @@ class Trace:
 
     @property
     def written_kinds(self) -> set[str]:
-        """The kinds that the controllers have written."""
         return {write.obj["kind"] for write in self.controller_writes}
 
     @property

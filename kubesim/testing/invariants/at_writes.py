@@ -48,7 +48,6 @@ class WriteChecks(WriteObserver):
         self._reconcile: Reconcile = ("", "", "", 0, 0)
 
     def attach(self) -> None:
-        """Begin to check."""
         self._plane.apiserver.audit.append(self)
         self._manager.observers.append(self._on_reconcile)
 

@@ -3,14 +3,13 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import wraps
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kubesim.testing.invariants.rules import Rule
 from kubesim.testing.invariants.state import State, Unknown, Write
 from kubesim.types import Object
 
 Problems = Iterator[str]
-Function = TypeVar("Function", bound=Callable[..., Any])
 CREATE_POD, DELETE_POD, CREATE_CLAIM, WRITE_STATUS = "create pods", "delete pods", "create persistentvolumeclaims", "write status"
 
 
@@ -69,7 +68,7 @@ class Checks(NamedTuple):
     controller: str
     resource: str
 
-    def final(
+    def final[Function: Callable[..., Any]](
         self, rule: Rule, resource: str = "", is_prompt: bool = False, despite: Collection[str] = ()
     ) -> Callable[[Function], Function]:
         """Call ``function(state, obj)`` for each object of an idle cluster. It must also hold if nodes are down or Pods cannot run."""
@@ -80,7 +79,7 @@ class Checks(NamedTuple):
 
         return register
 
-    def at_write(self, rule: Rule, *actions: str, resource: str = "") -> Callable[[Function], Function]:
+    def at_write[Function: Callable[..., Any]](self, rule: Rule, *actions: str, resource: str = "") -> Callable[[Function], Function]:
         """Call ``function(state, write)`` for each such write of the controller."""
 
         def register(function: Function) -> Function:
@@ -91,7 +90,7 @@ class Checks(NamedTuple):
 
         return register
 
-    def at_child(self, rule: Rule, *actions: str, resource: str = "pods") -> Callable[[Function], Function]:
+    def at_child[Function: Callable[..., Any]](self, rule: Rule, *actions: str, resource: str = "pods") -> Callable[[Function], Function]:
         """Call ``function(state, owner, child)`` when the controller writes a child. One that it deletes is passed as it was before."""
 
         def register(function: Function) -> Function:
@@ -105,7 +104,7 @@ class Checks(NamedTuple):
 
         return register
 
-    def status(self, rule: Rule) -> Callable[[Function], Function]:
+    def status[Function: Callable[..., Any]](self, rule: Rule) -> Callable[[Function], Function]:
         """Compare the status with the fields that ``function(state, obj)`` returns: finally, and when a reconcile writes nothing else."""
 
         def register(function: Function) -> Function:

@@ -72,7 +72,6 @@ def delete_expiring_jobs(cluster: Cluster, timeout_ns: int) -> None:
 
 
 def is_of_job(pod: Object) -> bool:
-    """Whether a Pod's controller is a Job."""
     owner = controller_of(pod) or {}
     return (owner.get("apiVersion"), owner.get("kind")) == ("batch/v1", "Job")
 

@@ -46,7 +46,6 @@ def may_have_topology(trace: Trace) -> bool:
 
 
 def job_topology(trace: Trace, job: int) -> Topology | None:
-    """Return the topology of one job."""
     template = trace.templates[trace.template_J[job]]
     return topology_of(template.labels, template.spec)
 

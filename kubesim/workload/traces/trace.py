@@ -221,14 +221,12 @@ class Trace:
         return f"{self.source}:{self.line_J[job]}"
 
     def job_name(self, job: int) -> str:
-        """Return the name of a job."""
         name = self.name_J[job]
         if isinstance(name, str):
             return name
         return name.decode() if isinstance(name, bytes) else f"pod-{name}"
 
     def job_names(self) -> list[str]:
-        """Return the name of every job."""
         names: list[Any] = self.name_J.tolist()
         if self.name_J.dtype.kind == "i":
             return [f"pod-{number}" for number in names]
@@ -247,7 +245,6 @@ class Trace:
         return pod
 
     def pod_names(self) -> list[str]:
-        """Return the name of every Pod."""
         if self.pod_count == self.job_count:
             return self.job_names()
         jobs = zip(self.job_names(), self.size_J.tolist())

@@ -148,5 +148,4 @@ def empty_status(obj: Object) -> Object:
 
 
 def without_status(obj: Object) -> Object:
-    """Return the object without a status."""
     return without_key(obj, "status")

@@ -36,7 +36,6 @@ def job_status_errors(new: Object, old: Object) -> list[FieldError]:
 
 
 def _true_condition_types(status: Object) -> set[str]:
-    """Return the types of the conditions that are True."""
     return {condition["type"] for condition in status.get("conditions") or () if condition.get("status") == TRUE}
 
 

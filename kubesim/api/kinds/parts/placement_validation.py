@@ -116,7 +116,6 @@ def _pod_term_errors(term: Object, path: str) -> list[FieldError]:
 
 
 def toleration_errors(tolerations: Sequence[Object], path: str) -> list[FieldError]:
-    """Validate tolerations."""
     return each_item_errors(tolerations, path, _toleration_errors)
 
 

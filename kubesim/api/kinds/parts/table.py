@@ -11,7 +11,6 @@ UNKNOWN = "<unknown>"
 
 
 def name_cell(obj: Object, now_ns: int) -> str:
-    """Return the object's name."""
     name: str = obj["metadata"].get("name", "")
     return name
 

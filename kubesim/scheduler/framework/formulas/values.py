@@ -27,7 +27,6 @@ def real(value: Any) -> Any:
 
 
 def is_symbol(value: Any) -> bool:
-    """Return whether a value is a symbol."""
     return issubclass(type(value), Value)
 
 

@@ -11,23 +11,3 @@ from kubesim.scheduler.plugins.devices.slices import (
     with_rule_taints,
 )
 from kubesim.scheduler.plugins.devices.usage import DevicesInUse, devices_in_use
-
-__all__ = [
-    "Device",
-    "DeviceError",
-    "DevicesInUse",
-    "class_resources",
-    "consumed",
-    "devices_in_use",
-    "fits",
-    "held_devices",
-    "is_of_class",
-    "is_shared",
-    "is_tolerated",
-    "is_whole",
-    "matches_selectors",
-    "pool_conflict",
-    "published_devices",
-    "resources_of",
-    "with_rule_taints",
-]

@@ -145,7 +145,6 @@ class CertificateDirectory:
         self._load_or_create(FRONT_PROXY, lambda: make_client(self.proxy_authority, FRONT_PROXY, []))
 
     def file(self, name: str) -> Path:
-        """Return the path of a file in the directory."""
         return self.path / name
 
     def pair_files(self, name: str) -> tuple[str, str]:

@@ -14,7 +14,6 @@ DISCOVERY_VERSION = "apidiscovery.k8s.io/v2"
 
 
 def api_versions(server_address: str) -> Object:
-    """The document at /api."""
     addresses = [{"clientCIDR": "0.0.0.0/0", "serverAddress": server_address}]
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": addresses}
 

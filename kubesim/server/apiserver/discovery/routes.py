@@ -98,7 +98,6 @@ class Routes:
         return [route for route in self._routes.values() if route.group == group and route.version == version]
 
     def all(self) -> Iterable[Route]:
-        """Every route."""
         return self._routes.values()
 
     def resolve(self, target: Target, method: str) -> Route:

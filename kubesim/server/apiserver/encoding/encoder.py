@@ -82,7 +82,6 @@ class Encoder:
         self._json_by_uid.pop(obj["metadata"].get("uid", ""), None)
 
     def stored_json(self, obj: Object, kind: Kind) -> bytes:
-        """The JSON of a stored object."""
         return self._prepend_type(self.item_json(obj, kind.schema), kind)
 
     def deleted_json(self, obj: Object, kind: Kind) -> bytes:
@@ -99,7 +98,6 @@ class Encoder:
         return head + (b"," if len(text) > 2 else b"") + text[1:]
 
     def list_json(self, object_list: Object, kind: Kind) -> bytes:
-        """The JSON of a list of stored objects."""
         schema = kind.schema
         item_json = self.item_json
         parts = b",".join([item_json(obj, schema) for obj in object_list["items"]])

@@ -71,7 +71,6 @@ class Tunnel:
         self._writer.write(self._socket.send(event))
 
     async def _next_event(self) -> Event:
-        """The next event from the backend."""
         while not self._backend_events:
             self._socket.receive_data(await self._reader.read(READ_BYTES) or None)
             self._backend_events.extend(self._socket.events())

@@ -101,7 +101,6 @@ class _RecordedService:
         self._service.submit(request, self._recorded(request, done) if isinstance(request, KeepAlive) else done)
 
     def submit_writes(self, requests: list[Api], callbacks: list[Done]) -> None:
-        """Submit a batch of writes."""
         self._service.submit_writes(requests, list(map(self._recorded, requests, callbacks)))
 
     def _recorded(self, request: Request, done: Done) -> Done:

@@ -55,7 +55,6 @@ class Input(NamedTuple):
         return namespace in ("", meta.namespace_of(item.object) or "default")
 
     def with_body(self, body: Object) -> Object:
-        """Return the object with another body."""
         return {key: value for key, value in self.item.object.items() if key in NOT_BODY} | body
 
 

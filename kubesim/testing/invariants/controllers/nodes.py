@@ -143,7 +143,6 @@ def _evicts_when_due(state: State, pod: Object) -> Problems:
 
 
 def _device_taints(state: State, result: Object) -> list[Object]:
-    """Return the taints of an allocated device."""
     specs = [each["spec"] for each in state.all(SLICES) if pool_id(each["spec"]) == f"{result['driver']}/{result['pool']}"]
     devices = [each for spec in (current_slices(specs) if specs else ()) for each in spec.get("devices") or ()]
     published = [taint for each in devices if each["name"] == result["device"] for taint in each.get("taints") or ()]

@@ -37,7 +37,6 @@ def newest_hash(state: State, owner: Object) -> str:
 
 
 def template_of(revision: Object | None) -> Object:
-    """Return the Pod template in a revision."""
     template = field(revision, "data", "spec", "template")
     if template is None:
         raise Unknown

@@ -19,30 +19,3 @@ from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, in_pie
 from kubesim.workload.traces.tables.headers import set_constants, to_frame
 from kubesim.workload.traces.tables.matching import Layout, headers_for, ignored_headers
 from kubesim.workload.traces.tables.totals import check_totals_row
-
-__all__ = [
-    "JOINER",
-    "WHOLE_TABLE",
-    "Cells",
-    "Column",
-    "Content",
-    "Frame",
-    "Grid",
-    "Layout",
-    "NeedsAllRows",
-    "Piece",
-    "Row",
-    "SkippedRows",
-    "Warn",
-    "check_totals_row",
-    "chunked",
-    "combinations",
-    "header_key",
-    "headers_for",
-    "ignored_headers",
-    "in_pieces",
-    "set_constants",
-    "split_unquoted",
-    "text_lines",
-    "to_frame",
-]

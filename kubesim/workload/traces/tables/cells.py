@@ -70,7 +70,6 @@ class Cells:
 
     @property
     def row_count(self) -> int:
-        """The number of cells."""
         return self._starts[-1] if self.array is None else len(self.array)
 
     @cached_property

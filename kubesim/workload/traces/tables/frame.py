@@ -12,7 +12,7 @@ import dataclasses
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -21,7 +21,6 @@ from kubesim.workload.traces.description import FieldReading
 from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.grid import IN_MEMORY
 
-T = TypeVar("T")
 # The fields that determine a job's *work*, which is its core-hours and GPU-hours.
 WORK_FIELDS = ("arrival", "start", "end", "duration", "cpu", "gpu", "instances", "nodes")
 _BAD_BYTE = re.compile("[\udc80-\udcff]")
@@ -108,7 +107,7 @@ class Frame:
                 is_valid = [not _BAD_BYTE.search(text) for text in cells.texts()]
                 self.require(field, np.array(is_valid), "valid UTF-8, so save the file as that")
 
-    def rows_by_name(self, names: Sequence[T], advice: Advice = Advice()) -> dict[T, int]:  # noqa: B008
+    def rows_by_name[T](self, names: Sequence[T], advice: Advice = Advice()) -> dict[T, int]:  # noqa: B008
         """Return the row of each name. Raises ValueError for a repeated one."""
         rows: dict[T, int] = {}
         for row, name in enumerate(names):
@@ -121,7 +120,7 @@ class Frame:
         if self.is_piece:
             raise NeedsAllRows(reason)
 
-    def distinct(self, fields: Sequence[str], convert: Callable[[Row], T]) -> tuple[Any, list[T]]:
+    def distinct[T](self, fields: Sequence[str], convert: Callable[[Row], T]) -> tuple[Any, list[T]]:
         """Call ``convert`` once for each distinct combination of ``fields``. Return each row's index in the results, and the results."""
         # A factorized column is a pair: each row's index into the column's distinct texts, and those texts.
         columns = {field: self.cells[field].factorized for field in fields if field in self}
