@@ -325,15 +325,6 @@ def a_hold_is_overdue_for_all_waiters_until_its_release(scene):
     try_for(scene, lock).join()
 
 
-@row("70 s real: False", "70 s real, 70 s virtual: False", "70 s virtual: False")
-def timed_attempts_add_up_to_one_timeout(scene):
-    scene.install_hooks()
-    lock = scene.made_by_program("Lock")
-    held_by_real_thread(scene, lock)
-    for _ in range(3):
-        try_for(scene, lock, seconds=70).join()
-
-
 # -- deadlocks, and several simulations
 
 

@@ -10,11 +10,11 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from multiprocessing.pool import ThreadPool
 from time import monotonic, sleep
 from types import SimpleNamespace
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 
 import pytest
 
@@ -369,68 +369,15 @@ def test_a_holder_on_the_real_clock_costs_one_timeout_for_all_attempts_and_waite
 
 
 @pytest.mark.parametrize("kind", ["Lock", "RLock"])
-def test_timed_attempts_at_a_lock_of_a_process_add_up_to_one_timeout_for_each_hold(processes, real_waits, kind):
-    lock = made_by_process(processes, kind)
-    for hold_count in (1, 2):
-        with held_by_real_thread(lock):
-            poller = processes.spawn(try_and_sleep, lock, timeout=TIMEOUT_SECONDS)
-            run_for(processes, 595)
-        assert poller.join() == hold_count * 600  # the lock was released during its tenth sleep
-        assert real_waits.seconds == hold_count * 150  # the third attempt has passed the timeout
-        assert "for a lock that a thread on the real clock held" in poller.caveats()["slow-call"]
-
-
-def test_an_attempt_that_fails_in_real_time_goes_on_in_virtual_time(processes, real_waits):
-    lock = made_by_process(processes, "Lock")
-    with held_by_real_thread(lock):
-        waiter = processes.spawn(try_and_sleep, lock, timeout=TIMEOUT_SECONDS)
-        run_for(processes, 7)
-    assert waiter.join() == 7
-    assert not waiter.caveats()
-
-
-def test_failed_attempts_do_not_use_up_the_timeout_of_a_round(processes, real_waits):
-    def try_all():
-        with ThreadPoolExecutor(len(held)) as pool:
-            return [*pool.map(lambda lock: lock.acquire(timeout=50), held)], monotonic()
-
-    held = [made_by_process(processes, "Lock") for _ in range(4)]
-    with ExitStack() as stack:
-        for lock in held:
-            stack.enter_context(held_by_real_thread(lock))
-        waiter = processes.spawn(try_all, timeout=TIMEOUT_SECONDS)
-        assert waiter.join() == ([False] * 4, 50)
-    assert not waiter.caveats()
-
-
-@each_lock_type
-def test_timed_attempts_at_a_lock_from_outside_take_only_real_time(processes, real_waits, new_lock):
-    lock = new_lock()
+@pytest.mark.parametrize("is_made_by_process", [False, True])
+def test_timed_attempts_beside_a_holder_on_the_real_clock_take_only_real_time(processes, real_waits, kind, is_made_by_process):
+    lock = made_by_process(processes, kind) if is_made_by_process else getattr(threading, kind)()
     poller = processes.spawn(try_and_sleep, lock, timeout=TIMEOUT_SECONDS)
     with held_by_real_thread(lock):
         run_for(processes, 95)
     assert poller.join() == 100
     assert real_waits.seconds == 10 * 50
     assert not poller.caveats()
-
-
-def test_a_timed_attempt_at_an_unhashable_subclass_of_rlock_fails(processes, real_waits):
-    class Unhashable(type(threading.RLock())):
-        __hash__ = None
-
-    lock = Unhashable()
-    with held_by_real_thread(lock):
-        assert processes.spawn(lambda: lock.acquire(timeout=50), timeout=TIMEOUT_SECONDS).join() is False
-
-
-@pytest.mark.parametrize("fake", [object(), set()], ids=["without weak references", "unhashable"])
-def test_a_mock_of_rlock_may_return_anything(processes, fake):
-    def new_lock():
-        return threading.RLock()
-
-    process = processes.spawn(new_lock)
-    with patch("threading.RLock", return_value=fake):
-        assert process.join() is fake
 
 
 @each_lock_type

@@ -319,7 +319,7 @@ class Runtime:
             if self._is_past_deadline(thread):
                 if thread.real_wait is FOR_HOLDER and self.adopts_threads:
                     self.stop_waiting_for_holder(thread)
-                elif self._is_past_deadline(thread):  # check again: a timed ``acquire`` may have just failed and moved the deadline
+                else:
                     self._park_at_deadline(thread)
                     return
             self.on_real_wait()

@@ -1,7 +1,7 @@
 """Limits the real time for which simulated processes wait for a lock that a thread on the real clock holds.
 
 That thread may itself be waiting for the simulation, which stands still during such a wait. A *hold* lasts until the lock's next release.
-It is *overdue* once the waits for it have taken as long as a waiter's ``spawn(timeout=)``. All further waits for it are in virtual time.
+It is *overdue* once a wait for it has used up the waiter's ``spawn(timeout=)``. All further waits for it are in virtual time.
 
 The test's wait for a process that sleeps with the lock is limited in the same way, once for each hold.
 """
@@ -10,31 +10,26 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim.hosting.threads.thread import ProcessThread
-
 release_callbacks: dict[int, list[Callable[[Any], object]]] = {}  # by a lock's id, what ``lock_hooks`` calls after each release
 _holds: dict[int, "Hold"] = {}  # by a lock's id
 
 
 @dataclass
 class Hold:
-    """How long processes have waited for the current hold of a lock.
+    """Which waits for the current hold of a lock have timed out.
 
     Attributes:
         lock: Kept alive, so that no other lock gets its id.
-        waited_seconds: The real time of all timed attempts that have failed.
         is_overdue: Whether all further waits for this hold are in virtual time.
         has_blocked_test: Whether the thread that runs the simulation has waited for this hold and timed out.
     """
 
     lock: Any
-    waited_seconds: float = 0
     is_overdue: bool = False
     has_blocked_test: bool = False
 
     def on_release(self, holder: object) -> None:
         """Reset the record for the next hold."""
-        self.waited_seconds = 0
         self.is_overdue = False
         self.has_blocked_test = False
 
@@ -58,15 +53,3 @@ def forget_all() -> None:
     for lock_id in _holds:
         release_callbacks.pop(lock_id, None)
     _holds.clear()
-
-
-def on_failed_attempt(lock: Any, thread: ProcessThread, seconds: float) -> None:
-    """Count a spawned function's timed ``acquire`` that has not got its lock after ``seconds`` of real time."""
-    runtime = thread.runtime
-    if not runtime.adopts_threads:
-        return
-    hold = hold_of(lock)
-    hold.waited_seconds += seconds
-    if hold.waited_seconds >= runtime.timeout:
-        hold.is_overdue = True
-        runtime.stop_waiting_for_holder(thread)

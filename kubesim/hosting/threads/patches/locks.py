@@ -125,7 +125,6 @@ def _woken_by_release(lock: Any, thread: ProcessThread) -> Iterator[None]:
 
 def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> bool:
     """Wait in slices, so that the process can be killed meanwhile. Return False at the deadline, or once virtual time has to pass."""
-    start = real_seconds()
     is_signal = _hosted_holder(lock) is thread
     if is_signal:
         thread.begin_real_wait()
@@ -140,8 +139,6 @@ def _acquire_in_real_time(lock: Any, thread: ProcessThread, deadline: float) -> 
             if _needs_virtual_time(lock, thread):
                 return False
         else:
-            if thread.real_wait is FOR_HOLDER:
-                holds.on_failed_attempt(lock, thread, real_seconds() - start)
             return False
     if is_signal:  # otherwise the end of the process could leave the lock acquired, outside the caller's ``with`` block
         thread.rejoin()
