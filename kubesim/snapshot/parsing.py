@@ -27,7 +27,16 @@ HEAD_BYTES = 4096
 FAILED_SPLITS_MAX = 64  # stop looking for batches after this many consecutive cuts that did not parse
 LOG_START = b"==== START logs for container "
 LOG_END = b"==== END logs for container "
-_CAPITALISED_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
+# An unquoted value that rapidyaml reads as a string and kubectl does not, such as ``yes`` or ``0644``. kubectl never writes one.
+_MISREAD_SCALAR = (
+    rb"(?=[yYnNoOTF~\d\[-])"  # rejects most values at once
+    rb"(?:\[(?:[^]\n]*,)? *)?"  # it may be an item of a list in brackets
+    rb"(?:[yYnN~]|yes|Yes|YES|no|No|NO|on|On|ON|off|Off|OFF|True|TRUE|False|FALSE|Null|NULL"
+    rb"|-?(?:0[xX][\da-fA-F_]+|0[bBoO]?[\d_]+|\d+_[\d_]*))"
+    rb"(?: +#| *[,\]}\r\n])"
+)
+# There are two patterns, since a search is several times faster if its first character is fixed.
+_MISREAD_VALUES = (re.compile(b": +" + _MISREAD_SCALAR), re.compile(b"- +" + _MISREAD_SCALAR))
 # Where a JSON List's items begin, as in `"items": [ {"apiVersion"`. The group is the first item up to its first key.
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
 # The line "items:" of a YAML List. The group is the dash of the first item on the next line, with its indentation.
@@ -200,8 +209,8 @@ def _yaml_items(batch: bytes) -> Any:
         if _YAML_ANCHOR.search(batch) and any(tree.has_anchor(node) for node in range(tree.size())):
             return None
         text = ryml.emit_json(tree)
-        # Fall back to the general loader where rapidyaml's JSON is wrong: capitalised booleans, inf, nan, unescaped control characters.
-        is_faithful = not any(word in batch for word in _CAPITALISED_BOOLEANS) and '.inf"' not in text and '.nan"' not in text
+        # Fall back to the general loader where rapidyaml's JSON is wrong: some scalars, inf, nan, unescaped control characters.
+        is_faithful = not any(each.search(batch) for each in _MISREAD_VALUES) and '.inf"' not in text and '.nan"' not in text
         items = _json_or_none(text) if is_faithful else None
         return items or _parse_whole(batch, "")[0]
     except ryml.ExceptionBasic, ValueError:

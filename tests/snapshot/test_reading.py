@@ -83,6 +83,18 @@ def test_every_form_gives_the_same_objects(tmp_path, form):
     assert read_snapshot(tmp_path / "dump").objects == read_snapshot(ITEMS).objects
 
 
+@pytest.mark.parametrize("scalar", ["yes", "Off", "n", "True", "~", "NULL", "0644", "-0x1f", "0b11", "1_000", "'yes'", "yesterday", "0"])
+@pytest.mark.parametrize("place", ["{}", "  {}  # why", "{{a: {}}}", "[a, {}]", "\n  - {}"])
+def test_a_batch_of_a_long_list_is_read_as_a_short_list_is(monkeypatch, scalar, place):
+    def values():
+        return [item["value"] for document in parsing.documents(text.encode(), "dump") for item in document["items"]]
+
+    text = "apiVersion: v1\nkind: List\nitems:\n" + f"- kind: Example\n  value: {place.format(scalar)}\n" * 8
+    in_batches = values()
+    monkeypatch.setattr(parsing, "BATCH_BYTES", len(text) + 1)
+    assert in_batches == values()
+
+
 def test_a_folder_is_read_with_its_subfolders_and_an_empty_list_counts_as_dumped(tmp_path):
     for name, data in FOLDER.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
