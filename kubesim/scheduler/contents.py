@@ -159,7 +159,7 @@ class EngineState:
 
     def get_object(self, resource: str, key: str) -> Object | None:
         """Return an object of ``set_object`` by its ``namespace/name``, or by its name if it is cluster-scoped; None if there is none."""
-        obj = self.objects.find(self.objects.stored_names.get(resource, resource), key)
+        obj = self.objects.find(self.objects.stored_name_of(resource), key)
         return copy(obj) if self._copies_output else obj
 
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
@@ -266,7 +266,7 @@ class EngineState:
         self.gangs.remove_member(info)
 
     def set_object(self, resource: str, obj: Object) -> None:
-        """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``.
+        """Add or replace another object that plugins read. ``resource`` is its kind or its plural, such as ``"PersistentVolumeClaim"``.
 
         It may also be one of a plugin's ``watched_api_resources``. Raises ValueError for a resource that no plugin watches.
         """

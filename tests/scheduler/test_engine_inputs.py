@@ -173,3 +173,13 @@ def test_a_plugin_that_is_enabled_without_its_preparing_point(point, plugin, mes
     decision = engine_of(read_configuration({"profiles": [{"plugins": plugins}]})).schedule(pod("a", "1"))
     assert decision.result == ("error" if message else "scheduled")
     assert decision.message.startswith(message)
+
+
+@pytest.mark.parametrize("name", ["DeviceClass", "deviceclass", "deviceclasses.resource.k8s.io"])
+def test_a_built_in_resource_goes_by_any_of_its_names(name):
+    engine = SchedulingEngine()
+    device_class = {"metadata": {"name": "gpu"}, "spec": {}}
+    engine.set_object(name, device_class)
+    assert engine.get_object("deviceclasses", "gpu") == engine.get_object(name, "gpu") == device_class
+    engine.remove_object(name, device_class)
+    assert engine.get_object("deviceclasses", "gpu") is None

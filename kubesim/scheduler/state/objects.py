@@ -50,6 +50,7 @@ class Objects:
     """Objects by resource and "namespace/name" (or name); every operation is O(1)."""
 
     def __init__(self, release: Release = DEFAULT_RELEASE) -> None:
+        self._kubernetes_release = release
         self.has_exact_namespace_selectors = release.has("ExactNamespaceSelectors")
         self._serves_extended_resources = release.has("DRAExtendedResource")
         self.device_classes: dict[str, str] = {}  # by the extended resource that each serves
@@ -79,9 +80,20 @@ class Objects:
     def stored_name_for(self, resource: str, obj: Object) -> str:
         """Return the name under which to store an object. Its API group decides between resources with one plural, such as "podgroups"."""
         if not self.stored_names:
-            return resource
+            return self.stored_name_of(resource)
         group = str(obj.get("apiVersion")).partition("/")[0]
-        return self.watched_by_plugins.get(f"{resource}.{group}") or self.stored_names.get(resource, resource)
+        return self.watched_by_plugins.get(f"{resource}.{group}") or self.stored_name_of(resource)
+
+    def stored_name_of(self, name: str) -> str:
+        """Return the name under which a resource is stored. A built-in one may go by any of its names, such as "DeviceClass" or "pvc"."""
+        if name in RESOURCES or name in self.stored_names:
+            return self.stored_names.get(name, name)
+        from kubesim.api.kinds import kinds_of  # slow to import, and an engine needs it for nothing else
+
+        kind = kinds_of(self._kubernetes_release).find(name)
+        if kind is None:
+            return name
+        return kind.plural if kind.plural in RESOURCES else self.watched_by_plugins.get(kind.resource, name)
 
     def set(self, resource: str, obj: Object) -> None:
         """Add an object or replace it. Raises ValueError for a resource that no plugin looks at."""
