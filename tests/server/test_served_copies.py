@@ -67,3 +67,9 @@ def test_a_restart_adds_nodes_only_if_asked(tmp_path, count, capfd):
         with Embedded(nodes, data_dir=str(tmp_path)) as served:
             assert len(served.cluster.advance("1m").list("Node")) == expected
     assert "--nodes" not in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(("name", "message"), [("cluster", "pass dumps=path"), ("time_scal", "time_scale")])
+def test_an_unknown_argument_is_named_with_the_right_one(name, message):
+    with pytest.raises(TypeError, match=message):
+        Embedded(**{name: 1})
