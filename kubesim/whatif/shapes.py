@@ -6,15 +6,17 @@ Manifests often refer to objects that they do not contain, such as a Secret. ``a
 object of that name, with which the Pods can start.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from kubesim._base.spelling import spell_option
 from kubesim.api.errors import ApiError, PolicyDenied
 from kubesim.api.meta import key_of, name_of, namespace_of, with_annotations, with_field, with_metadata
-from kubesim.api.problems import ManifestError, refusal
+from kubesim.api.problems import ManifestError, Problem, refusal
 from kubesim.api.reading.documents import value_at
 from kubesim.apiserver.dynamic.dispatcher import VALIDATING_POLICIES
 from kubesim.apiserver.requests import create
@@ -28,9 +30,9 @@ from kubesim.snapshot.model import Snapshot, list_briefly
 from kubesim.snapshot.owners import is_placeholder
 from kubesim.snapshot.references import PRIORITIES, RUNTIMES, add_for_spec, has_listed
 from kubesim.snapshot.replacer import template_from
+from kubesim.snapshot.versions import known_kind
 from kubesim.types import Object
 from kubesim.whatif.demand import workload_key
-from kubesim.whatif.namespaces import copy_warnings
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Item, Manifest, from_objects, pod_specs
 from kubesim.workload.sources import missing_namespaces
@@ -61,7 +63,7 @@ def add_prerequisites(cluster: Cluster, manifest: Manifest, resources: Sequence[
     Without a dump, the StorageClasses are created too. Nothing stands in for an object that the cluster's dump shows to be absent.
     """
     if cluster.config.snapshot:
-        cluster.warnings.extend(copy_warnings(cluster.config.snapshot, manifest))
+        cluster.warnings.extend(_copy_warnings(cluster.config.snapshot, manifest))
     for namespace in cluster.apply(missing_namespaces(manifest, cluster.objects("namespaces"))):
         cluster.warnings.append(manifest.warning(f"the namespace {name_of(namespace)} does not exist, and is created"))
     needed = _referenced_objects(cluster, manifest)
@@ -165,3 +167,23 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     replicas = spec.get("replicas", spec.get("parallelism", 1))
     replicas = min(replicas, spec.get("completions", replicas))  # a Job runs no more Pods at once than it needs to complete
     return WorkloadTemplate(workload, pod, replicas, spec.get("volumeClaimTemplates", ()))
+
+
+def _copy_warnings(dump: Snapshot, manifest: Manifest) -> list[Problem]:
+    """Warn if objects without a namespace would be new in ``default``, while the dump has them in another.
+
+    Many charts leave the namespace to ``helm install -n``, and ``helm template`` omits it.
+    """
+    new_names = defaultdict(set)  # by resource
+    for obj in (item.object for item in manifest.items):
+        kind = known_kind(obj["apiVersion"], obj["kind"])
+        if kind and kind.namespaced and not namespace_of(obj) and dump.get(kind.resource, "default", name_of(obj)) is None:
+            new_names[kind.resource].add(name_of(obj))
+    dumped = [obj for resource, names in new_names.items() for obj in dump.all(resource) if name_of(obj) in names]
+    if not dumped:
+        return []
+    objects = list_briefly(sorted({f"{obj['kind']}/{name_of(obj)}" for obj in dumped}))
+    namespaces = sorted(set(map(namespace_of, dumped)))
+    choice = namespaces[0] if len(namespaces) == 1 else "NAME"
+    message = f"objects without a namespace become copies in default of those in {list_briefly(namespaces)}: {objects}"
+    return [manifest.warning(f"{message}; to change those, add {spell_option(f'--namespace {choice}')}")]

@@ -6,9 +6,8 @@ from collections import Counter, defaultdict
 import pytest
 
 from kubesim.apiserver.requests import Request
-from kubesim.observe.endpoints import SLICES
 from kubesim.observe.recorder import Recorder
-from kubesim.observe.replicas import Replicas
+from kubesim.observe.replicas import SLICES, Replicas
 from kubesim.observe.timeline import Timeline
 from tests.observe import reference_pods
 
