@@ -9,7 +9,7 @@ objects (matchLabels, matchExpressions) are cached by identity, and selector str
 from __future__ import annotations  # avoids evaluating annotations for every closure
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -450,11 +450,12 @@ class NodeSelector:
     """The ``nodeSelectorTerms`` of a required node affinity. A node matches if one term does; an empty term matches no node."""
 
     def __init__(self, terms: Iterable[Mapping[str, Any]]) -> None:
-        self._terms = [
-            (Selector(tuple(map(node_requirement, term.get("matchExpressions") or ()))), term.get("matchFields") or ())
-            for term in terms
-            if term.get("matchExpressions") or term.get("matchFields")
-        ]
+        self._terms: list[tuple[Selector, Sequence[Mapping[str, Any]]]] = []
+        for term in terms:
+            expressions = term.get("matchExpressions") or ()
+            fields = term.get("matchFields") or ()
+            if expressions or fields:
+                self._terms.append((Selector(tuple(map(node_requirement, expressions))), fields))
 
     def matches(self, labels: Labels, name: str) -> bool:
         """Whether the node with these labels and this name is selected."""

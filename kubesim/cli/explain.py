@@ -151,8 +151,9 @@ def _find_pod(cluster: Any, text: str) -> tuple[str, str]:
     pods = sorted(cluster.objects("pods"), key=lambda obj: ("nodeName" in obj["spec"], obj["status"].get("phase") == "Succeeded"))
     keys = [(obj["metadata"]["namespace"], obj["metadata"]["name"]) for obj in pods]
     candidates = [key for key in keys if not slash or key[0] == namespace]
-    matches = [key for key in candidates if key[1] == name] or [key for key in candidates if key[1].startswith(f"{name}-")]
-    if matches:
+    exact = [key for key in candidates if key[1] == name]
+    by_prefix = [key for key in candidates if key[1].startswith(f"{name}-")]
+    if matches := exact or by_prefix:
         return matches[0]
     for victim in preemptions_of(cluster.parts).victims:
         if victim.pod == text or victim.pod.endswith(f"/{text}"):

@@ -1,4 +1,4 @@
-"""Each binding in a cluster keeps the promise of every Filter and Permit plugin, judged by the API objects alone.
+"""Each binding in a cluster keeps the promise of every Filter and Permit plugin, checked against the API objects alone.
 
 That holds while groups lose and gain members, objects are replaced by others of their names, and the controllers are paused.
 ``scheduler/promises.py`` has the promises, and ``scheduler/binding_checks.py`` says at which moments they must hold.

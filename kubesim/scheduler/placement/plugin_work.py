@@ -101,13 +101,15 @@ def _work_of(instances: Sequence[Plugin], attempt_count: int) -> PluginWork:
     shares_results = all(plugin.checks.audit.shares_results for plugin in instances)
     inherits_signature = type(instances[0]).signature in (Plugin.signature, ScalarPlugin.signature)
     rules = [rule for plugin in instances if isinstance(plugin, ScalarPlugin) for rule in plugin._kubesim_rules()]
+    reasons = filter(None, (rule.no_formula_reason for rule in rules))
+    has_known_signature = shares_results and inherits_signature
     return PluginWork(
         filtered_nodes=sum(filtered_counts) / attempt_count,
         scored_nodes=sum(scored_counts) / attempt_count,
-        signature_fields=fields if shares_results and inherits_signature else None,
+        signature_fields=fields if has_known_signature else None,
         shares_results=shares_results,
         formula_choices=sum(rule.formula_count for rule in rules),
-        no_formula_reason=next((rule.no_formula_reason for rule in rules if rule.no_formula_reason), ""),
+        no_formula_reason=next(reasons, ""),
     )
 
 

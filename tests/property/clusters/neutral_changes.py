@@ -153,10 +153,10 @@ def dry_run(scene, rng):
 
     def apply(cluster):
         for pod in cluster.list("Pod", NAMESPACE)[:1]:
-            twin = builders.pod(namespace=NAMESPACE)
-            twin["metadata"] = {"namespace": NAMESPACE, "generateName": pod["metadata"].get("generateName", "lone-")}
+            sibling = builders.pod(namespace=NAMESPACE)
+            sibling["metadata"] = {"namespace": NAMESPACE, "generateName": pod["metadata"].get("generateName", "lone-")}
             with suppress(ManifestError):
-                cluster.apply(twin, builders.deployment("bad", -1))
+                cluster.apply(sibling, builders.deployment("bad", -1))
 
     sometimes(scene, rng, apply)
 

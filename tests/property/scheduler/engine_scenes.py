@@ -24,7 +24,7 @@ class EngineScene:
         self.engine = SchedulingEngine(seed=seed)
         self.stored = defaultdict(dict)
         self.refused = []
-        self.twin = None  # a Pod like the latest ones, which is only explained
+        self.explained_pod = None  # a Pod like the latest ones, which is only explained
         self.history = []
         self.outcomes = Counter()
         self.number = 0
@@ -35,8 +35,8 @@ class EngineScene:
         for step in self.rng.choices(list(steps), steps.values(), k=STEP_COUNT):
             self.history.append(step)
             getattr(self, step)()
-            if self.twin and step not in ("submit", "retry"):  # its results are cached from before the change
-                self.check_filters(self.twin, self.engine.explain(self.twin))
+            if self.explained_pod and step not in ("submit", "retry"):  # its results are cached from before the change
+                self.check_filters(self.explained_pod, self.engine.explain(self.explained_pod))
         self.engine.check()
 
     def set(self, resource, obj):
@@ -80,7 +80,7 @@ class EngineScene:
         self.engine = self.engine.copy()
 
     def submit(self):
-        *pods, self.twin = self.new_pods(self.rng.choice([2, 2, 3, 4]))
+        *pods, self.explained_pod = self.new_pods(self.rng.choice([2, 2, 3, 4]))
         self.refused += self.schedule(pods)
 
     def retry(self):

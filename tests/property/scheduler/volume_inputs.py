@@ -84,7 +84,7 @@ class VolumeInputs(FieldDraws):
         """No two volumes have the same size, because upstream leaves the choice among equals open."""
         rng, name = self.rng, f"volume-{number}"
         mode = self._access_mode()
-        csi = {"csi": {"driver": DRIVER, "volumeHandle": "twin" if self.has("same handle", 2) else name}}
+        csi = {"csi": {"driver": DRIVER, "volumeHandle": "shared" if self.has("same handle", 2) else name}}
         others = [{"nfs": {"server": "nfs.example.com", "path": "/"}}, {"awsElasticBlockStore": {"volumeID": f"aws://z0/vol-{number}"}}]
         terms = self.one_or_two(lambda: {"matchExpressions": self.one_or_two(self.requirement)})
         spec = self._shared_fields() | {

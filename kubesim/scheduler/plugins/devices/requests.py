@@ -170,7 +170,7 @@ class Match:
     def demands(self) -> list[tuple[int, int]]:
         """Sets of devices, each with the number of them that any solution takes.
 
-        If fewer are free, a search would try all permutations of the requests in vain. It must not be skipped if it may find an error.
+        If fewer are free, a search would try all permutations of the requests and fail. It must not be skipped if it may find an error.
         """
         if len(self.options) < 2 or any(each.failing or each.request.takes_all for each in self._all_options):
             return []
