@@ -95,6 +95,7 @@ nav:
   - reference/file-formats.md
   - reference/trace-formats.md
   - reference/calls.md
+  - reference/queue-rules.md
   - reference/extenders.md
   - reference/snapshots.md
   - reference/results.md

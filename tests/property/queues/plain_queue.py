@@ -1,4 +1,4 @@
-"""The rules of docs/guides/batch-queues.md as a plain model. It shares no code with kubesim, and has no shortcut.
+"""The rules of docs/reference/queue-rules.md as a plain model. It shares no code with kubesim, and has no shortcut.
 
 Each decision reads only the present, which plain_room.py holds. A selector and a filter both just give a job its ``nodes``. All nodes
 score alike, so each Pod takes the first node that it may. A drain stands for a failure: it closes a node, and ends its jobs at once.
