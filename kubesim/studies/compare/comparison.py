@@ -52,6 +52,10 @@ class Comparison:
       are in use because some are down.
     - The winner's mean is taken over a longer run, or over more attempts to run the jobs. For fragmentation, either mean is.
 
+    If fewer than ten random failures of a kind are expected over all seeds, each interval is widened. If only the wider interval includes
+    "no change", the verdict is "too few failures". Suppose that you expect two failures in five runs, but by luck none occurs. A variant
+    with checkpoints is then slower in every run, although checkpoints might pay off after a failure.
+
     Attributes:
         variants: The names of the variants; the first is the baseline.
         runs: A row per variant and seed, with the run's metrics or its error.

@@ -48,13 +48,15 @@ def sweep(
     Args:
         function: Returns ``Results`` (whose metrics are kept), a dict of JSON values, or one value. It is sent to the workers together
             with what it uses from your own modules.
-        grid: A dict that maps each argument name to its values, given as a list or as a dict from label to value. Every combination
-            of values is a *point*. ``grid`` may also be a list of points. A file given as a ``pathlib.Path`` is copied to the worker.
+        grid: A dict that maps each argument name to its values, given as a list or as a dict from label to value, as in
+            ``{"config": {"spread": None, "pack": Path("packing.yaml")}}``. Every combination of values is a *point*. ``grid`` may also
+            be a list of points. A file given as a ``pathlib.Path`` is copied to the worker.
         seeds: A list of seeds, or a count n for the seeds 0 to n - 1.
         workers: None for a process per CPU, a number of processes, "serial", the address of a Dask scheduler, a Dask client,
             or any ``concurrent.futures.Executor``.
         output: A folder to write each result to as it arrives. Repeating the call runs only what is missing or failed. It runs
-            everything again, with a warning, if the function starts a process or uses a library such as pyarrow, whose files go unseen.
+            everything again, with a warning, if the function starts a process or uses a library whose files go unseen, such as pyarrow,
+            polars, DuckDB, h5py or sqlite3, or pandas' ``read_parquet``. The former results then move to ``earlier-runs.jsonl``.
         progress: Whether to show a bar on a terminal or in a notebook, or a function of (runs done, runs in all).
 
     Returns:
