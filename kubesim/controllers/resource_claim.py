@@ -107,7 +107,7 @@ class ResourceClaimController(ControllerBase):
             return Result([*actions, *creations])
         if statuses != recorded:
             entries = [statuses[name] for name in sorted(statuses)]
-            actions.append(update_status("pods", pod, {**status, "resourceClaimStatuses": entries}))
+            actions.append(update_status("pods", pod, {**status, "resourceClaimStatuses": entries}).trusted())
         return Result(actions)
 
 

@@ -95,10 +95,10 @@ class ResourceClaimReservations(ControllerBase):
         if kept != reservations or (must_deallocate and status.get("allocation")):
             dropped = ("reservedFor", "allocation", "devices") if must_deallocate else ("reservedFor",)
             new_status = {**status, "reservedFor": kept} if kept else {name: value for name, value in status.items() if name not in dropped}
-            return Result([update_status(CLAIMS, claim, new_status)])
+            return Result([update_status(CLAIMS, claim, new_status).trusted()])
         if must_deallocate:
             other_finalizers = [each for each in finalizers if each != FINALIZER]
-            return Result([update(CLAIMS, {**claim, "metadata": {**metadata, "finalizers": other_finalizers}})])
+            return Result([update(CLAIMS, {**claim, "metadata": {**metadata, "finalizers": other_finalizers}}).trusted()])
         owners = pod_of_claim(claim)
         if owners and not reservations and not metadata.get("deletionTimestamp"):
             pod = view.get("pods", owners[0])

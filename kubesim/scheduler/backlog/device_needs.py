@@ -24,6 +24,9 @@ class FreeDevices(Need):
         super().__init__(plugin.table, plugin.objects, claims_key(claims), claims_key(counted), extended)
         self._plugin, self._claims, self._counted, self._extended = plugin, claims, counted, extended
 
+    def _object_versions(self) -> tuple[int]:
+        return (self._plugin.inventory.version,)  # most writes of a claim leave its devices alone
+
     def _find_room(self) -> Room | None:
         room_N = self._plugin.inventory.room(self._claims, self._counted)
         if room_N is None or not all(name in self._objects.device_classes for name in self._extended):

@@ -4,7 +4,7 @@ A *need* says what is wanted and not by whom: "one more disk of this driver", an
 equal needs, and share a class, although each has its own claims. If such a claim changes, only its Pod is retried (watches.py).
 """
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar
 
@@ -40,10 +40,13 @@ class Need:
         """Return the room on each row, or None if the Pods must be retried to find out."""
         table = self._table
         pods_version = table.pod_log.end if self.reads_pods else 0
-        version = (table.node_log.end, table.row_count, pods_version, *map(self._objects.version, self.resources))
+        version = (table.node_log.end, table.row_count, pods_version, *self._object_versions())
         if version != self._version:
             self._version, self._room_N = version, self._find_room()
         return self._room_N
+
+    def _object_versions(self) -> Iterable[int]:
+        return map(self._objects.version, self.resources)
 
     def _find_room(self) -> Room | None:
         raise NotImplementedError

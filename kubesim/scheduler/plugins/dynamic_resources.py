@@ -145,7 +145,7 @@ class DynamicResources(Plugin):
         claims = self.usable_claims(pod)
         if claims is None or any(map(allocation_of, claims)):
             return None
-        return None if FAILED in self.inventory.scores(claims) else tuple(claims)
+        return None if has_failed(self.inventory.scores(claims)) else tuple(claims)
 
     def usable_claims(self, pod: PodInfo) -> list[Object] | None:
         """Return a Pod's claims, or None if one is missing or cannot be allocated anywhere."""
@@ -268,7 +268,7 @@ class DynamicResources(Plugin):
             return () if isinstance(outcome, Skip) else None
         state = outcome.state
         scores_N = self._scores(state, None)
-        needs_filter = state.node_terms or np.count_nonzero(scores_N == FAILED)
+        needs_filter = state.node_terms or has_failed(scores_N)
         rejected_N = self.filter(state, None) != 0 if needs_filter else scores_N < 0
         return None if state.errors else (Reject(grown(rejected_N, self.table.capacity)),)
 
@@ -450,6 +450,11 @@ class DynamicResources(Plugin):
             return True  # the device that caused the error may be in use now, and the search skips such devices
         belongs_to_pod = any(claim["metadata"].get("uid") == new["metadata"].get("uid") for claim in found)
         return belongs_to_pod and (old is None or old.get("status") != new.get("status"))
+
+
+def has_failed(scores_N: Ints) -> bool:
+    """Whether the search has raised an error on any row."""
+    return len(scores_N) > 0 and scores_N.item(scores_N.argmin()) == FAILED  # ``min`` and ``in`` take several times as long
 
 
 def count_devices(table: NodeTable, objects: Objects) -> None:

@@ -15,9 +15,12 @@ from kubesim.testing import builders
 from tests.api.specimens import WEBHOOK
 from tests.apiserver.test_routes import GROUP
 from tests.apiserver.test_routes import policy as admission_policy
+from tests.cluster.test_devices import typed
+from tests.cluster.test_devices import workload as with_claims
 from tests.cluster.test_storage import claim, driver, user
 from tests.controllers.refusal_scenarios import make
 from tests.property.ha.writes import whole
+from tests.scheduler.test_dynamic_resources import A, B, request, slice_of
 
 pytestmark = pytest.mark.slow
 
@@ -62,6 +65,16 @@ def start(rng):
     ]
     web = workload("Deployment", "web", 4, minReadySeconds=rng.choice([0, 2]), progressDeadlineSeconds=20, revisionHistoryLimit=1)
     return [web, builders.service("web"), *rng.sample(optional, 5)]
+
+
+def devices(rng):
+    """More Pods than devices: those of a Deployment and of a Job with claims of their own, and two that share a claim."""
+    slices = [typed("ResourceSlice", slice_of(node, A, B)) for node in ("node-1", "node-2")]
+    batch, shared = job(rng), {"metadata": {"name": "shared"}, "spec": {"devices": {"requests": [request()]}}}
+    batch["spec"]["template"]["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimTemplateName": "gpu"}]
+    sharers = workload("Deployment", "sharer", 2)
+    sharers["spec"]["template"]["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimName": "shared"}]
+    return [*slices, *with_claims(request(), replicas=rng.randint(1, 3)), batch, typed("ResourceClaim", shared), sharers]
 
 
 def admission_rule(rng):
@@ -117,7 +130,7 @@ def allow(reviews, review):
     return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
 
 
-def run(seed, control_planes, debug=False, reads=False, has_rules=False, preempts=False):
+def run(seed, control_planes, debug=False, reads=False, has_rules=False, preempts=False, has_devices=False):
     rng = random.Random(seed)
     cluster = Cluster(nodes=3, seed=seed, control_planes=control_planes, shuffle_ties=rng.random() < 0.5, debug=debug)
     reviews = []
@@ -127,7 +140,7 @@ def run(seed, control_planes, debug=False, reads=False, has_rules=False, preempt
     if reads:
         for kind in KINDS:
             cluster.watch(kind, lambda change: None)
-    cluster.apply(start(rng))
+    cluster.apply(start(rng) + (devices(rng) if has_devices else []))
     for _ in range(6):
         cluster.run_for(rng.choice(["3ms", "1s", "4s", "1m"]))
         if reads:
@@ -157,6 +170,12 @@ def test_every_stage_and_every_reader_leaves_a_run_as_it_is(seed, control_planes
 @pytest.mark.parametrize("seed", range(8, 17))
 def test_every_stage_leaves_a_run_with_policies_webhooks_and_managed_fields_as_it_is(seed):
     assert run(seed, 1, debug=True, has_rules=True) == run(seed, 1, has_rules=True)
+
+
+@pytest.mark.parametrize("seed", range(23, 27))
+def test_every_stage_leaves_a_run_with_devices_as_it_is(seed):
+    options = {"control_planes": 3 if seed % 4 == 3 else 1, "has_rules": seed % 2 == 0, "has_devices": True}
+    assert run(seed, debug=True, **options) == run(seed, **options)
 
 
 def test_every_stage_leaves_a_run_with_preemption_as_it_is(monkeypatch):
@@ -197,13 +216,14 @@ def test_trusted_writes_skip_stages_unless_debugging(monkeypatch, debug):
 
     monkeypatch.setattr(TrustedWrites, "write", counted)
     cluster = Cluster(nodes=2, debug=debug)
-    cluster.apply([workload("Deployment", "web", 2), builders.service("web"), job(random.Random(1))])
-    cluster.run_until_converged().scale("Deployment", "web", 3)
-    cluster.run_until_converged()
+    cluster.apply([workload("Deployment", "web", 2), builders.service("web"), job(random.Random(1)), *devices(random.Random(1))])
+    cluster.run_for("1m").scale("Deployment", "web", 3)
+    cluster.run_for("1m")
     expected = {
         ("update", "pods", "status"), ("create", "pods", "binding"), ("patch", "pods", ""), ("update", "replicasets.apps", ""),
         ("update", "replicasets.apps", "status"), ("update", "deployments.apps", "status"), ("update", "jobs.batch", "status"),
         ("update", "endpoints", ""), ("update", "endpointslices.discovery.k8s.io", ""),
+        ("update", "resourceclaims.resource.k8s.io", ""), ("update", "resourceclaims.resource.k8s.io", "status"),
     }  # fmt: skip
     assert not skipped if debug else expected <= set(+skipped)
 

@@ -23,7 +23,7 @@ from kubesim.scheduler.plugins.devices.search import Assignment, Search, copies_
 from kubesim.scheduler.plugins.devices.selectors import keys_read_by
 from kubesim.scheduler.plugins.devices.slices import DeviceError, NodePool, Pool, node_pools, pool_id_of, set_of
 from kubesim.scheduler.plugins.devices.usage import Holdings, Usage
-from kubesim.scheduler.plugins.dynamic_resources import FAILED, NO_SOLUTION, claims_of
+from kubesim.scheduler.plugins.dynamic_resources import FAILED, NO_SOLUTION, claims_of, has_failed
 from kubesim.scheduler.state import DEVICE_RESOURCES, Ints, NodeTable, Objects, PodInfo, claims_key, grown
 from kubesim.scheduler.state.extended_resources import classes_by_resource
 from kubesim.scheduler.state.resource_claims import allocation_of
@@ -160,10 +160,11 @@ class DeviceInventory:
         Each Pod has its own ``counted`` claims, and may share the others.
         """
         scores_N = self.scores(claims)
-        if FAILED in scores_N:
+        if has_failed(scores_N):
             return None
-        copies_N = self._kind_of(counted).copies.of_rows(self._state_N, self._states) if counted else int(UNLIMITED)
-        return np.where(scores_N == NO_SOLUTION, 0, copies_N).astype(np.uint8)
+        copies_N = self._kind_of(counted).copies.of_rows(self._state_N, self._states).astype(np.uint8) if counted else np.uint8(UNLIMITED)
+        room_N: NDArray[np.uint8] = (scores_N != NO_SOLUTION) * copies_N
+        return room_N
 
     def allocate(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         """Return an allocation for each claim on one node, or None if there is none or the search fails."""

@@ -55,13 +55,13 @@ def _write(objects: Objects, pod: PodInfo, claim: Object, allocation: Object, is
     if is_reserved_for(claim, pod.uid):
         return None
     if stored is None and FINALIZER not in finalizers_of(claim):
-        outcome = yield update(RESOURCE, with_metadata(claim, finalizers=[*finalizers_of(claim), FINALIZER]))
+        outcome = yield update(RESOURCE, with_metadata(claim, finalizers=[*finalizers_of(claim), FINALIZER])).trusted()
         if isinstance(outcome, ApiError):
             return WriteError(f"add finalizer to claim {key}: {outcome.message}", outcome.reason == "Conflict")
         claim = outcome
     consumer = {"resource": "pods", "name": pod.name, "uid": pod.uid}
     status = {**(claim.get("status") or {}), "allocation": stored or allocation, "reservedFor": [*consumers_of(claim), consumer]}
-    outcome = yield update_status(RESOURCE, claim, status)
+    outcome = yield update_status(RESOURCE, claim, status).trusted()
     if isinstance(outcome, ApiError):
         what = "reservation" if stored else "allocation and reservation"
         return WriteError(f"add {what} to claim {key}: {outcome.message}", outcome.reason == "Conflict")
