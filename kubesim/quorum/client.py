@@ -133,7 +133,7 @@ class _ClientFeed:
             return
         self._record = WatchRecord(self._watch.key, self._watch.range_end, start_revision)
         if self._environment.history is not None:
-            self._environment.history.watches.append(self._record)
+            self._environment.history.begin_watch(self._host.name, self._record)
         self._wake()
 
     def _on_changes(self, changes: Sequence[KeyValue], revision: int) -> None:
@@ -147,6 +147,7 @@ class _ClientFeed:
 
     def _on_end(self, error: Exception) -> None:
         record = self._record
+        self._note_end(error)
         if isinstance(error, NoLeader) and record is None:
             error = Unavailable(f"the watch of {self._watch.key!r} was refused ({error})")
         elif isinstance(error, NoLeader) and record is not None:  # as the caller has asked for
@@ -155,6 +156,15 @@ class _ClientFeed:
             record.ended(error)
         self._error = error
         self._wake()
+
+    def _note_end(self, cause: Exception | str) -> None:
+        history = self._environment.history
+        if history is None or self._error is not None or self._is_cancelled:  # only the first cause counts
+            return
+        if self._record is None:
+            history.refuse_watch(self._host.name, self._watch.key, self._watch.range_end, cause)
+        else:
+            history.end_watch(self._host.name, self._record, cause)
 
     def _wake(self) -> None:
         waiters, self._waiters = self._waiters, []
@@ -200,6 +210,7 @@ class _ClientFeed:
     def cancel(self) -> None:
         """Stop delivering events."""
         with self._environment.driver.exclusive():
+            self._note_end("cancelled")
             self._is_cancelled = True
             self._events = []
             self._host.on_kill.pop(self.cancel, None)

@@ -16,7 +16,10 @@ from kubesim.etcd.unavailable import ConnectionLost
 EVENT = "watch"  # the verb of a watch event
 READ_VERBS = ("get", "time-to-live", "leader")  # a transaction that cannot write is a "get"
 WRITE_VERBS = ("put", "delete", "txn", "compact", "grant", "keep-alive", "revoke", "lock", "unlock", "campaign", "proclaim", "resign")
-VERB_BY_KIND = {"range": "get", "delete_range": "delete", "keep_alive": "keep-alive", "time_to_live": "time-to-live"}
+VERB_BY_KIND = {
+    "range": "get", "delete_range": "delete", "keep_alive": "keep-alive", "time_to_live": "time-to-live",
+    "compaction": "compact", "lease_grant": "grant", "lease_revoke": "revoke",  # the fields of a real client's ``Api`` request
+}  # fmt: skip
 
 Action = Callable[[], object]
 Packet = tuple[Any, ...]  # a message of the simulated network: its kind, the ID of its request or stream, and its content

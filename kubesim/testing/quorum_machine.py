@@ -16,6 +16,7 @@ from kubesim.errors import Error
 from kubesim.kernel.durations import Duration, Nanoseconds, read_argument
 from kubesim.kernel.time import SECOND
 from kubesim.quorum import Broken, Quorum, aimed_faults
+from kubesim.quorum.checks.operations import Note
 from kubesim.quorum.recovery import default_settle_time, recover, wait_for_faults
 from kubesim.quorum.traffic import WRITE_VERBS, Message
 from kubesim.testing.generate.fault_kinds import ROWS, never_drawn
@@ -23,7 +24,7 @@ from kubesim.testing.generate.quorum_faults import KINDS, message_faults, proces
 from kubesim.testing.healing_machine import HealingMachine, call_hook, report_step, seeds
 from kubesim.testing.machine_verdicts import fail_unless_ignored
 from kubesim.testing.quorum_health import EMPTY_RECORDER, QuorumHealth
-from kubesim.testing.quorum_timeline import FaultLine, timeline
+from kubesim.testing.quorum_timeline import timeline
 from kubesim.testing.search.report import InconclusiveWarning
 from kubesim.types import Object
 
@@ -69,7 +70,7 @@ class QuorumMachine(HealingMachine, is_built_in=True):
             if kind not in KINDS and kind not in aimed_faults.KINDS:
                 raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join([*KINDS, *aimed_faults.KINDS])}")
         self.__seen_verbs: set[tuple[str, str]] = set()  # (host, verb)
-        self.__hits: list[FaultLine] = []  # the aimed faults that have met their message
+        self.__hits: list[Note] = []  # the aimed faults that have met their message
         self.__faults_end_ns = 0  # when the last drawn fault ends
         self.__health_check: QuorumHealth | None = None  # made with the quorum
         self.__is_warmed_up = False
@@ -92,7 +93,7 @@ class QuorumMachine(HealingMachine, is_built_in=True):
         if fault is not None:
             environment = self.quorum._environment
             text = f"FAULT {fault.kind} at {message.verb} ({message.host})"
-            self.__hits.append(FaultLine(environment.kernel.now_ns - environment.start_ns, text, message.host))
+            self.__hits.append(Note(environment.kernel.now_ns - environment.start_ns, text, message.host))
         if not self.__has_exposed_request and self.__is_under_test(message.host):
             self.__has_request = True
             # The user's ``setup`` may inject or aim faults of its own.

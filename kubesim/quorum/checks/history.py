@@ -21,7 +21,7 @@ from kubesim.etcd.kv import RangeResponse
 from kubesim.etcd.requests import Grant, KeepAlive, Range, Request, Revoke
 from kubesim.etcd.state import State
 from kubesim.kernel.loop import Kernel
-from kubesim.quorum.checks.operations import Operation, revision_of
+from kubesim.quorum.checks.operations import Note, Operation, format_span, revision_of
 from kubesim.quorum.checks.plain_history import PlainHistory
 from kubesim.quorum.checks.reference import AppliedEntry, Reference, comparable_response
 from kubesim.quorum.checks.rules import Broken
@@ -40,6 +40,7 @@ class History:
     def __init__(self, kernel: Kernel, start_ns: int) -> None:
         self.operations: list[Operation] = []
         self.watches: list[WatchRecord] = []
+        self.watch_notes: list[Note] = []  # the starts, ends and refusals of watches, for timelines
         self._returned: list[Operation] = []  # in the order of their responses
         self._kernel = kernel
         self._start_ns = start_ns
@@ -59,6 +60,23 @@ class History:
             done(response, error)
 
         return on_response
+
+    def begin_watch(self, client: str, watch: WatchRecord) -> None:
+        """Record a watch that a member has just confirmed."""
+        self.watches.append(watch)
+        self._note_watch(client, watch.key, watch.range_end, f"starts at revision {watch.start_revision}")
+
+    def end_watch(self, client: str, watch: WatchRecord, cause: Exception | str) -> None:
+        """Note that a watch ends now."""
+        self._note_watch(client, watch.key, watch.range_end, f"ends after revision {watch.revision} -> {_format_cause(cause)}")
+
+    def refuse_watch(self, client: str, key: bytes, range_end: bytes | None, cause: Exception | str) -> None:
+        """Note that a watch ends before a member has confirmed it."""
+        self._note_watch(client, key, range_end, f"does not start -> {_format_cause(cause)}")
+
+    def _note_watch(self, client: str, key: bytes, range_end: bytes | None, text: str) -> None:
+        time_ns = self._kernel.now_ns - self._start_ns
+        self.watch_notes.append(Note(time_ns, f"{client}: watch {format_span(key, range_end)} {text}", client))
 
     # -- real time
 
@@ -130,6 +148,10 @@ class History:
                     raise _violation("K1", "an acknowledged renewal did not reach the leader", operation)
                 if has_renewed and operation.is_refused:
                     raise _violation("K12", "a renewal that failed for certain has renewed the lease", operation)
+
+
+def _format_cause(cause: Exception | str) -> str:
+    return cause if isinstance(cause, str) else f"{type(cause).__name__} ({cause})"
 
 
 def _violation(rule: str, text: str, *operations: Operation) -> Broken:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeRequest
@@ -11,6 +11,7 @@ from kubesim.etcd.requests import Api, DeleteIf, DeleteRange, Grant, Put, PutIf,
 from kubesim.etcd.txn import TxnRequest
 from kubesim.etcd.unavailable import ClusterError
 from kubesim.kernel.time import SECOND
+from kubesim.quorum.traffic import VERB_BY_KIND
 
 KINDS_RETURNING_REVISION = ("put", "put_if", "delete_if", "revoke")  # their whole response is a revision number
 RECORDS_SHOWN_MAX = 3  # the most key-values that are printed for a range
@@ -19,6 +20,17 @@ BYTES_SHOWN_MAX = 40
 
 class Barrier(Request, kind="barrier"):
     """A linearizable read by a real etcd client, of which only the revision is recorded."""
+
+
+class Note(NamedTuple):
+    """A line of a timeline that is no request, such as a fault or the start of a watch. ``client`` is the host that it concerns."""
+
+    called_ns: int  # from the quorum's start, as for an ``Operation``
+    text: str
+    client: str
+
+    def __str__(self) -> str:
+        return f"{self.called_ns / SECOND:.6f}s  {self.text}"
 
 
 @dataclass(slots=True, eq=False)
@@ -101,25 +113,26 @@ def revision_of(request: Request, response: Any) -> int:
 
 
 def describe(request: Request) -> str:
-    """Return a short description of a request, for messages."""
+    """Return a short description of a request, for messages. It begins with the verb by which a fault aims at the request."""
     match request:
         case Put():
             return f"put {_format_value(request.key)} = {_format_value(request.value)}"
         case Range():
             at = f" at revision {request.revision}" if request.revision > 0 else ""
-            return f"{'get' if request.range_end is None else 'range'} {_format_span(request.key, request.range_end)}{at}"
+            return f"get {format_span(request.key, request.range_end)}{at}"
         case DeleteRange():
-            return f"delete {_format_span(request.key, request.range_end)}"
+            return f"delete {format_span(request.key, request.range_end)}"
         case Txn():
-            return f"txn on {', '.join(dict.fromkeys(_format_span(*span) for span in _spans(request))) or 'no key'}"
+            verb = "get by a txn" if is_read(request) else "txn"
+            return f"{verb} on {', '.join(dict.fromkeys(format_span(*span) for span in _spans(request))) or 'no key'}"
         case Api():
-            fields = request.message.items()
-            return " ".join(f"{name} {_format_value(message.get('key', ''))}".strip() for name, message in fields if name != "header")
+            fields = [(VERB_BY_KIND.get(name, name), message) for name, message in request.message.items() if name != "header"]
+            return " ".join(f"{verb} {_format_value(message.get('key', ''))}".strip() for verb, message in fields)
         case Barrier():
-            return "read"
+            return "get"
         case Grant(lease=0):
             return f"grant {request.ttl_seconds}"
-    return " ".join(map(_format_value, request))
+    return " ".join([VERB_BY_KIND.get(request.kind, request.kind), *map(_format_value, request[1:])])
 
 
 def _txn_writes(txn: TxnRequest, has_succeeded: bool) -> Iterator[str]:
@@ -128,7 +141,7 @@ def _txn_writes(txn: TxnRequest, has_succeeded: bool) -> Iterator[str]:
         if isinstance(operation, PutRequest):
             yield f"put {_format_value(operation.key)} = {_format_value(operation.value)}"
         elif isinstance(operation, DeleteRequest):
-            yield f"delete {_format_span(operation.key, operation.range_end)}"
+            yield f"delete {format_span(operation.key, operation.range_end)}"
 
 
 def _format_value(value: Any) -> str:
@@ -137,7 +150,8 @@ def _format_value(value: Any) -> str:
     return repr(value[:BYTES_SHOWN_MAX])[1:] + ("..." if len(value) > BYTES_SHOWN_MAX else "")
 
 
-def _format_span(key: bytes, range_end: bytes | None) -> str:
+def format_span(key: bytes, range_end: bytes | None) -> str:
+    """Return a key, or a range of keys as a half-open interval."""
     return _format_value(key) if range_end is None else f"[{_format_value(key)}, {_format_value(range_end)})"
 
 

@@ -33,11 +33,6 @@ class WatchRecord:
     def __str__(self) -> str:
         return f"the watch of {self.key!r} from revision {self.start_revision}"
 
-    @property
-    def event_count(self) -> int:
-        """How many events it has received."""
-        return sum(len(changes) for changes, _ in self._batches)
-
     def received(self, changes: Sequence[Change], revision: int, previous: Sequence[Change | None] | None = None) -> None:
         """Record a batch that claims to be complete up to a revision. ``previous`` is what the client got as each previous value."""
         self._previous += [change.previous for change in changes] if previous is None else previous

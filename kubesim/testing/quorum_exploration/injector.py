@@ -14,11 +14,11 @@ from functools import partial
 from kubesim.kernel.time import SECOND
 from kubesim.quorum import Quorum
 from kubesim.quorum.aimed_faults import AimedFault, long_seconds
+from kubesim.quorum.checks.operations import Note
 from kubesim.quorum.recovery import default_settle_time
 from kubesim.quorum.traffic import EVENT, Message
 from kubesim.testing.quorum_exploration.keys import key_pattern
 from kubesim.testing.quorum_exploration.supervisor import Supervisor
-from kubesim.testing.quorum_timeline import FaultLine
 from kubesim.testing.search.plan import Injection, Plan
 
 BACKOFF_NS_MAX = 130 * SECOND  # a program may back off for as long as a fault has lasted, up to gRPC's longest delay
@@ -39,7 +39,7 @@ class Injector:
 
     def __init__(self, quorum: Quorum, plan: Plan, settle_ns: int | None) -> None:
         self.places: list[Injection] = []
-        self.hits: list[FaultLine] = []
+        self.hits: list[Note] = []
         self.recovered_ns = 0
         self.is_settling = False
         self.has_scenario_leases = False
@@ -100,7 +100,7 @@ class Injector:
         """Note that a fault has hit. A further one must come after it, so the places so far are dropped."""
         self.places.clear()
         self._listed_targets.clear()
-        self.hits.append(FaultLine(self._kernel.now_ns - self._environment.start_ns, f"FAULT {fault}", fault.user))
+        self.hits.append(Note(self._kernel.now_ns - self._environment.start_ns, f"FAULT {fault}", fault.user))
         # Start the recovery now. The quorum calls ``_on_fault_begin`` again with the fault's end, for some kinds only at the response.
         self._on_fault_begin(self._kernel.now_ns)
 

@@ -157,7 +157,7 @@ class Run:
         self.history.check_responses(self.checks.reference)
         self.history.check_renewals(self.checks.leases.renewals)
         self._check_watches_caught_up()
-        event_count = sum(record.event_count for record in self.history.watches)
+        event_count = sum(len(changes) for record in self.history.watches for changes, _ in record._batches)
         virtual_ns = self.kernel.now_ns - self.kernel.start_ns
         return Outcome(virtual_ns, self.checks.raft.step_count, len(self.history.operations), event_count)
 

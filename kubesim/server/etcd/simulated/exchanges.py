@@ -28,8 +28,9 @@ VERB_BY_METHOD = {
 class WatchRecorder:
     """Follows the messages of one Watch stream, and adds a record for each of its watches to ``history``, for ``Quorum.check``."""
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: History, client: str) -> None:
         self._history = history
+        self._client = client
         self._unconfirmed: deque[Fields] = deque()  # the requests to create a watch, which are answered in order
         self._records: dict[int, WatchRecord] = {}  # by watch ID
         self._fragments: list[Fields] = []  # the events of a response that is not complete yet
@@ -43,13 +44,12 @@ class WatchRecorder:
         """Note a message of the member."""
         watch_id = message["watch_id"]
         if message.get("created"):
-            request = self._unconfirmed.popleft()
-            if not message.get("canceled"):
-                self._create(watch_id, request, message["header"]["revision"])
+            self._create(watch_id, self._unconfirmed.popleft(), message)
         elif message.get("canceled"):
-            record = self._records.pop(watch_id, None)
-            if record is not None and message.get("compact_revision"):
-                record.ended(Compacted(record.revision + 1, message["compact_revision"]))
+            if record := self._records.pop(watch_id, None):
+                if message.get("compact_revision"):
+                    record.ended(Compacted(record.revision + 1, message["compact_revision"]))
+                self._history.end_watch(self._client, record, record.error or message.get("cancel_reason") or "cancelled")
         elif message.get("events"):
             self._fragments += message["events"]
             if not message.get("fragment"):
@@ -58,17 +58,33 @@ class WatchRecorder:
             for record in self._records.values() if watch_id == NO_WATCH_ID else [self._records[watch_id]]:
                 record.received((), message["header"]["revision"])
 
-    def _create(self, watch_id: int, request: Fields, revision: int) -> None:
-        key, range_end = request.get("key") or b"\0", request.get("range_end") or None
-        record = WatchRecord(key, range_end, request.get("start_revision") or revision + 1, request.get("filters", ()))
+    def end(self, cause: Exception | str) -> None:
+        """Note the end of the stream, which ends all its watches."""
+        for record in self._records.values():
+            self._history.end_watch(self._client, record, cause)
+        for request in self._unconfirmed:
+            self._history.refuse_watch(self._client, *_span_of(request), cause)
+        self._records.clear()
+        self._unconfirmed.clear()
+
+    def _create(self, watch_id: int, request: Fields, response: Fields) -> None:
+        if response.get("canceled"):
+            self._history.refuse_watch(self._client, *_span_of(request), response.get("cancel_reason") or "cancelled")
+            return
+        start_revision = request.get("start_revision") or response["header"]["revision"] + 1
+        record = WatchRecord(*_span_of(request), start_revision, request.get("filters", ()))
         self._records[watch_id] = record
-        self._history.watches.append(record)
+        self._history.begin_watch(self._client, record)
 
     def _record_events(self, record: WatchRecord) -> None:
         """While a watch catches up, the header has the store's revision. So the batch is complete only up to its last event."""
         events, self._fragments = self._fragments, []
         changes = [event["kv"] for event in events]
         record.received(changes, changes[-1].revision, [event.get("prev_kv") for event in events])
+
+
+def _span_of(request: Fields) -> tuple[bytes, bytes | None]:
+    return request.get("key") or b"\0", request.get("range_end") or None
 
 
 class TappedExchange(Exchange):
@@ -95,7 +111,7 @@ class TappedExchange(Exchange):
         self._host = host
         self._method = method
         self._needs_leader = call.needs_leader
-        self._watches = WatchRecorder(history) if history is not None and method.path == WATCH else None
+        self._watches = WatchRecorder(history, host) if history is not None and method.path == WATCH else None
         self._request: Fields = {}
         self._is_closed = False
         self._renewals_in_transit = 0
@@ -162,6 +178,8 @@ class TappedExchange(Exchange):
     def close(self) -> None:
         """Abandon the call."""
         self._is_closed = True
+        if self._watches is not None:
+            self._watches.end("the connection was closed")
         self._end_requests(self._call.close)
 
     # -- from the member
@@ -186,6 +204,8 @@ class TappedExchange(Exchange):
 
     def _end_call(self, error: Exception | None) -> None:
         if not self._is_closed:
+            if self._watches is not None:
+                self._watches.end(error or "the stream has ended")
             self._sink.end(error)
 
     def is_full(self) -> bool:
