@@ -20,6 +20,7 @@ UNGATED: dict[str, tuple[Version, ...]] = {
     "OnDeleteCompletesUpdate": ((37, 0),),  # a StatefulSet with the strategy OnDelete also moves its currentRevision on
     "OnlyRegisteredEventsRequeue": ((37, 0),),  # a plugin that waits for a new node no longer waits for a change of taints too
     "SubRequestScoring": ((35, 0),),  # DynamicResources prefers nodes that have an earlier entry of firstAvailable
+    "UnknownProbePortIsNamed": ((37, 0),),  # a probe's port name that its container lacks is no longer parsed as a number
     "WorkloadsV1beta1": ((37, 0),),  # PodGroup is v1beta1, GenericWorkload includes GangScheduling, and groups take part in preemption
 }
 # The gates that a patch turned off again, for the rest of its minor version.

@@ -8,8 +8,8 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.store_index import ByLabel, TermIndex
 from kubesim.cluster.plane.api_client import ApiClient
+from kubesim.kubelet.listeners import declared_ports
 from kubesim.network.dns import SERVICE_NAME, Zone
-from kubesim.network.listeners import declared_ports
 from kubesim.network.policy import Peer
 from kubesim.types import Object, ReadOnlyObject
 

@@ -57,11 +57,15 @@ def _exec_command(handler: Object | None, container: Object) -> Command | None:
 
 
 class ParsedProbe:
-    """A probe's timing and thresholds, with upstream's defaults. ``unknown_port`` is a port name that its container lacks, or ""."""
+    """A probe's timing and thresholds, with upstream's defaults.
+
+    ``handler`` is "httpGet", "tcpSocket", "grpc" or "", and ``action`` is that field. ``port`` is the number of its port, or 0.
+    ``unknown_port`` is a port name that its container lacks, or "".
+    """
 
     __slots__ = (
-        "command", "failure_threshold", "grace_ns", "initial_delay_ns", "kind", "period_ns", "success_threshold", "timeout_ns",
-        "unknown_port",
+        "action", "command", "failure_threshold", "grace_ns", "handler", "initial_delay_ns", "kind", "period_ns", "port",
+        "success_threshold", "timeout_ns", "unknown_port",
     )  # fmt: skip
 
     def __init__(self, kind: int, probe: Object, container: Object) -> None:
@@ -72,9 +76,12 @@ class ParsedProbe:
         self.failure_threshold: int = probe.get("failureThreshold") or 3
         self.timeout_ns = (probe.get("timeoutSeconds") or 1) * SECOND
         self.command = _exec_command(probe, container)
-        port = (probe.get("httpGet") or probe.get("tcpSocket") or {}).get("port")
-        port_names = [each.get("name") for each in container.get("ports") or ()]
-        self.unknown_port = port if isinstance(port, str) and not port.isdecimal() and port not in port_names else ""
+        self.handler = next((name for name in ("httpGet", "tcpSocket", "grpc") if probe.get(name)), "")
+        self.action: Object = probe.get(self.handler) or {}
+        port = str(self.action.get("port") or 0)
+        named_ports = {each.get("name"): each.get("containerPort", 0) for each in container.get("ports") or ()}
+        self.port: int = int(port) if port.isdecimal() else named_ports.get(port, 0)
+        self.unknown_port = "" if port.isdecimal() or port in named_ports else port
         grace = probe.get("terminationGracePeriodSeconds")
         self.grace_ns: int | None = None if grace is None else grace * SECOND
 

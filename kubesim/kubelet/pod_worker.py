@@ -14,7 +14,7 @@ from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
-from kubesim.kubelet.models.contract import ContainerBehaviour
+from kubesim.kubelet.models.contract import ContainerBehaviour, PodBehaviour
 from kubesim.kubelet.pod_machine import step
 from kubesim.kubelet.pod_state import (
     REPROBE,
@@ -93,13 +93,20 @@ class PodWorker(StatusWriter):
         """Determine the Pod's behaviour again, and apply it to the running containers."""
         before = self.behaviour
         self.behaviour = self.node.resolve_behaviour(self.pod)
+        ports_have_changed = self._ports_in(before) != self._ports_in(self.behaviour)
         for container in self.state.containers:
             if container.status == RUNNING:
                 self._follow_behaviour(container, before.of(container.parsed.name))
+                if ports_have_changed:  # its probes may reach any container of the Pod
+                    running.suspend_probes(self, container)
         self.usage_changed()
         self.node.kubelets.usage_changed(self.pod)
         self.handle((REPROBE,))  # probes may now give other results, so run them again
         self.expect_retry()
+
+    def _ports_in(self, behaviour: PodBehaviour) -> list[object]:
+        behaviours = (behaviour.of(each.parsed.name) for each in self.state.containers)
+        return [(each.listens, each.listens_after_ns) for each in behaviours]
 
     def _follow_behaviour(self, container: Container, old: ContainerBehaviour) -> None:
         """Replace the timers that a running container has from its ``old`` behaviour."""

@@ -61,6 +61,7 @@ class SharedState:
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
         self.resizes_pod_resources = True  # whether Pod-level resources can be resized, and so are reported in a Pod's status
+        self.unknown_port_error = 'strconv.Atoi: parsing "{}": invalid syntax'  # for a probe's port name that its container lacks
         self.application: Application | None = None
         self.objects: Objects = self  # what containers see of the API; a cluster sets its apiserver here
         self.written = WrittenFiles(self._owner_exists)

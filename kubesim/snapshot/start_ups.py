@@ -76,7 +76,8 @@ def own_behaviour(behaviour: PodBehaviour, container: Object) -> ContainerBehavi
 
 def _has_scripted_start(behaviour: ContainerBehaviour) -> bool:
     """Whether an annotation or a recording has set a container's start. ``explicit_settings`` shows an annotation even if it is 0."""
-    return behaviour.ready_after_ns != 0 or behaviour.start_delay_ns != 0 or "ready-after" in behaviour.explicit_settings
+    delays_ns = (behaviour.ready_after_ns, behaviour.start_delay_ns, behaviour.listens_after_ns)
+    return delays_ns != (0, 0, 0) or "ready-after" in behaviour.explicit_settings
 
 
 def _probes(container: Object) -> list[ParsedProbe]:

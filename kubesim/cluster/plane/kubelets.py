@@ -29,6 +29,8 @@ def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets
     kubelets.reachability_listeners.append(csi.on_reachability)
     kubelets.existing_images = config.images or ()
     kubelets.resizes_pod_resources = config.release.allows("InPlacePodLevelResourcesVerticalScaling")
+    if config.release.has("UnknownProbePortIsNamed"):
+        kubelets.unknown_port_error = 'port "{}" not found'
     return kubelets
 
 

@@ -14,7 +14,8 @@ from kubesim.kubelet.facts import ParsedContainerSpec
 from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution
 from kubesim.types import Object
 
-DRAWN_ONCE = ("ready_after_ns", "live_for_ns", "start_delay_ns", "stop_delay_ns")  # the fields whose value is drawn once per Pod
+# The fields whose value is drawn once per Pod.
+DRAWN_ONCE = ("ready_after_ns", "live_for_ns", "listens_after_ns", "start_delay_ns", "stop_delay_ns")
 
 
 class Image(NamedTuple):
@@ -30,6 +31,14 @@ class PeriodicWrite(NamedTuple):
     path: str
     period_ns: int
     text: str
+
+
+class Listener(NamedTuple):
+    """A TCP port on which a container listens. With neither ``path`` nor ``is_grpc``, it passes any probe."""
+
+    port: int
+    path: str = ""
+    is_grpc: bool = False
 
 
 class Answer(NamedTuple):
@@ -59,10 +68,12 @@ class ContainerBehaviour:
     run_for_ns: IntOrDistribution | None = None
     exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
     crashes: CrashLoop | None = None
-    ready_after_ns: Any = 0  # this and the next three may be distributions until ``Draws`` draws from them
+    ready_after_ns: Any = 0  # this and the next four may be distributions until ``Draws`` draws from them
     live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
+    listens_after_ns: Any = 0
     start_delay_ns: Any = 0
     stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
+    listens: tuple[Listener, ...] = ()  # if it is empty, the ports are inferred from the spec
     pull_error: str = ""
     stop_exit_code: int | None = None
     writes: tuple[PeriodicWrite, ...] = ()

@@ -10,6 +10,8 @@ exit-code               its exit code; a list such as "1,1,0" gives one code per
 crash-loop              "COUNT AFTER [CODE]": the first COUNT starts (or "always") exit after the time AFTER with CODE (default 1)
 ready-after             how long after its start it becomes ready, or "never"
 live-for                how long after its start its liveness probe begins to fail
+listens                 its TCP ports, each as PORT, PORT/PATH or grpc:PORT; probes and connections fail on any other
+listens-after           how long after its start it begins to listen, or "never"
 pull-error              the message with which each pull of its image fails
 start-delay             extra time that its start takes
 stop-delay              the time from SIGTERM to its exit, or "never" if it has to be killed
@@ -28,17 +30,19 @@ Durations and exit codes may be distributions: ``uniform(1s, 5s)``, ``normal(30s
 Those of run-for and exit-code are drawn at each start, the others once per Pod.
 """
 
+import re
 from collections.abc import Callable
 from typing import Any
 
 from kubesim.api.curve import parse_curve
 from kubesim.kernel.time import read_duration
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
-from kubesim.kubelet.models.contract import ContainerBehaviour, CrashLoop, PeriodicWrite
+from kubesim.kubelet.models.contract import ContainerBehaviour, CrashLoop, Listener, PeriodicWrite
 from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution, parse_distribution
 
 COUNT_MAX = 1_000_000  # the largest COUNT of a crash loop, which also stands for "always"
 STDOUT = "/dev/stdout"
+PORT_MAX = 65_535
 parse_span = read_duration  # parses one fixed duration, not a distribution, into nanoseconds
 
 
@@ -92,6 +96,17 @@ def _parse_writes(text: str) -> tuple[PeriodicWrite, ...]:
     return (PeriodicWrite(path, period_ns, line),)
 
 
+def _parse_listener(text: str) -> Listener:
+    match = re.fullmatch(r"(grpc:)?([0-9]{1,5})(/.*)?", text)
+    if match is None or not 0 < int(match[2]) <= PORT_MAX or (match[1] and match[3]):
+        raise ValueError(f"{text!r}: expected PORT, PORT/PATH or grpc:PORT, with a port from 1 to {PORT_MAX}")
+    return Listener(int(match[2]), (match[3] or "").partition("?")[0], is_grpc=bool(match[1]))
+
+
+def _parse_listeners(text: str) -> tuple[Listener, ...]:
+    return tuple(map(_parse_listener, text.replace(",", " ").split() or [text]))
+
+
 def _parse_volume_usage(text: str) -> dict[str, Any]:
     name, _, curve = text.strip().partition(" ")
     return {name: parse_curve(curve.strip())}
@@ -109,6 +124,8 @@ SETTINGS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "crash-loop": ("crashes", _parse_crash_loop),
     "ready-after": ("ready_after_ns", _duration_or_never(never_value=None)),
     "live-for": ("live_for_ns", _parse_duration_or_distribution),
+    "listens": ("listens", _parse_listeners),
+    "listens-after": ("listens_after_ns", _duration_or_never(NEVER_NS)),
     "pull-error": ("pull_error", str),
     "start-delay": ("start_delay_ns", _parse_duration_or_distribution),
     "stop-delay": ("stop_delay_ns", _duration_or_never(NEVER_NS)),

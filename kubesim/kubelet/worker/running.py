@@ -13,7 +13,7 @@ from copy import copy
 
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import HOUR
-from kubesim.kubelet import probing, restart_rules
+from kubesim.kubelet import listeners, probing, restart_rules
 from kubesim.kubelet.facts import APP, LIVENESS, PROBE_NAMES, READINESS, SIDECAR, ParsedContainerSpec, ParsedProbe
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
 from kubesim.kubelet.models.contract import Answer
@@ -43,6 +43,8 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
     container = worker.state.containers[index]
     behaviour = worker.behaviour.of(container.parsed.name)
     schedule_exit(worker, index, attempt, started_ns, keeps_running, planned or draw_exit(worker, container, keeps_running))
+    if not worker.behaviour.is_default:
+        _repeat_probes_of_ports(worker, container)
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, container)
         worker.usage_changed()
@@ -97,6 +99,8 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
         if worker.node.kubelets.application is not None:
             worker.node.kubelets.application.exited(worker)
         worker.handle((EXIT, index, attempt, exit_code, reason, finished_ns))
+        if not worker.behaviour.is_default:
+            _repeat_probes_of_ports(worker, container)
         if worker.oom_timer or worker.state.resizes:  # otherwise nothing depends on the memory that this frees
             worker.usage_changed()
 
@@ -173,6 +177,16 @@ def suspend_probes(worker: PodContext, container: Container) -> None:
             probe.is_suspended = True
 
 
+def _repeat_probes_of_ports(worker: PodContext, listener: Container) -> None:
+    """Resume the probes of other containers that reach ``listener``, which has started or exited."""
+    for container in worker.state.containers:
+        if container is not listener and listeners.has_listen_settings(worker.behaviour.of(container.parsed.name)):
+            probes = [each.parsed for each in container.probes or () if each]
+            if any(listeners.probed_listener(worker, container, each) == listener.parsed.name for each in probes):
+                suspend_probes(worker, container)
+                worker.handle((REPROBE,))
+
+
 def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
     node, container = worker.node, worker.state.containers[index]
     if not node.alive or container.attempt != attempt or container.status != RUNNING or not probing.is_active(worker.state, kind):
@@ -185,11 +199,13 @@ def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
     probe = container.parsed.probes[kind]
     assert probe is not None
     if probe.unknown_port:  # upstream discards the result of such a probe, so the container never becomes ready, nor is it killed
-        error = f'strconv.Atoi: parsing "{probe.unknown_port}": invalid syntax'
+        error = node.kubelets.unknown_port_error.format(probe.unknown_port)
         worker.record("Warning", "Unhealthy", f"{PROBE_NAMES[kind]} probe errored and resulted in unknown state: {error}", index)
         return
     setting = "live-for" if kind == LIVENESS else "ready-after"
     result = None if setting in behaviour.explicit_settings else _command_failure(worker, container, probe)
+    if not worker.behaviour.is_default:
+        result = result or listeners.probe_failure(worker, container, probe)
     result = result or node.model.probe(behaviour, container.parsed, kind, container.started_ns, node.kernel.now_ns)
     worker.handle((PROBE, index, attempt, kind, *result))
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 from kubesim._base.spelling import spell_option
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.meta import controller_of, key_of, uid_of
+from kubesim.errors import code_of
 from kubesim.observe.waits.obstacles import ObstacleFinder
 from kubesim.observe.waits.wait import Diagnoser, Lister, Wait, last_event_messages, name_of
 from kubesim.types import Object
@@ -44,7 +45,8 @@ def pod_waits(
     """Return one ``Wait`` per owner and obstacle, and a map from each owner of a failed Pod to the cause of that failure.
 
     ``drivers`` are the volume types that have a driver, and ``schedulers`` are the names of the running schedulers.
-    ``kubelet_reasons`` maps a Pod's ``namespace/name`` to a reason from its kubelet, which takes precedence over the one from its status.
+    ``kubelet_reasons`` maps a Pod's ``namespace/name`` to a reason from its kubelet, which replaces the one from its status.
+    One with the code "probe" is added to it instead.
     """
     groups: dict[tuple[str, Reason], list[Object]] = defaultdict(list)  # by owner and reason
     failures: dict[str, str] = {}
@@ -53,7 +55,9 @@ def pod_waits(
     for pod in objects("pods"):
         reason = reason_of(pod, drivers)
         if reason.text:
-            reason = _kubelet_reason(pod, kubelet_reasons) or _absent_scheduler_reason(pod, schedulers) or claims.extend(pod, reason)
+            reason = (
+                _kubelet_reason(pod, reason, kubelet_reasons) or _absent_scheduler_reason(pod, schedulers) or claims.extend(pod, reason)
+            )
             groups[owners.of(pod), reason].append(pod)
         elif pod["status"].get("phase") == "Failed":
             failure = next(failure_causes(pod["status"]), "no reason is given")
@@ -65,9 +69,11 @@ def pod_waits(
     return list(_diagnosed_waits(groups, diagnose)), failures
 
 
-def _kubelet_reason(pod: Object, kubelet_reasons: Mapping[str, str]) -> Reason | None:
+def _kubelet_reason(pod: Object, reason: Reason, kubelet_reasons: Mapping[str, str]) -> Reason | None:
     metadata = pod["metadata"]
     text = kubelet_reasons.get(f"{metadata['namespace']}/{metadata['name']}")
+    if code_of(text) == "probe":
+        return reason if reason.text == _SILENT_NODE else Reason(f"{reason.text}; {text}")
     return Reason(text) if text else None
 
 
