@@ -326,7 +326,6 @@ class ParsedPodSpec:
         "_applied",
         "active_deadline_ns",
         "all_indexes",
-        "allows_fast_start",
         "app_order",
         "conditions_cache",
         "containers",
@@ -368,9 +367,8 @@ class ParsedPodSpec:
             ephemeral = sorted(ephemeral, key=lambda each: names.index(each["name"]) if each["name"] in names else len(names))
         self.has_ephemeral = bool(ephemeral)
         self.containers = _parse_containers(init, spec["containers"], ephemeral, self.restart_policy)
-        has_probes = self.may_restart_all = False
+        self.may_restart_all = False
         for container in self.containers:
-            has_probes |= container.has_probes
             for rule in container.rules:
                 self.may_restart_all |= rule.action == RESTART_ALL
             container.config_error = config_error(container.spec, spec)
@@ -399,9 +397,6 @@ class ParsedPodSpec:
         self.empty_dirs = tuple(volume["name"] for volume in volumes if "emptyDir" in volume) if volumes else ()
         self.volume_refs = tuple(ref for volume in volumes for ref in _volume_refs(volume)) if volumes else ()
         self.plugin_volumes = tuple(filter(_needs_plugin, volumes)) if volumes else ()
-        # The fast path for starting a Pod also requires that there is no volume to wait for, no deadline and no probe.
-        has_waits = bool(self.volume_refs or self.plugin_volumes or deadline is not None or has_probes)
-        self.allows_fast_start = self.has_cacheable_conditions and not has_waits
         # upstream sorts container statuses by name, except those of init containers
         ordered = sorted(self.containers, key=_name_of)
         self.app_order = tuple([each.index for each in ordered if each.kind == APP])

@@ -333,31 +333,6 @@ def _on_sync(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> N
         _sync(state, now_ns, calls)
 
 
-def try_fast_start(state: PodState, ip: str | None, results: Sequence[StartResult]) -> bool:
-    """Apply a new Pod's last SYNC event directly, if all its containers have started and are ready. Return whether that was the case.
-
-    This is a fast path. If it returns False, nothing has changed and the caller must pass the event to ``step``.
-    A ``StartResult`` is (container index, time_ns, container_id, image_id, ready_delay_ns, error reason, error message, retry_ns).
-    """
-    containers = state.containers
-    if not state.parsed.allows_fast_start or ip is None or len(results) != len(containers):
-        return False
-    for container, (_, _, _, _, ready_delay_ns, error, _, _) in zip(containers, results):
-        if error or ready_delay_ns != 0 or container.attempt or container.history is not None:
-            return False
-    for container, (_, time_ns, container_id, image_id, _, _, _, _) in zip(containers, results):
-        container.attempt = 1
-        container.status = RUNNING
-        container.started_ns = time_ns
-        container.container_id = container_id
-        container.image_id = image_id
-        container.started = container.ready = True
-    state.ip = ip
-    state.sandbox = state.dirty = True
-    state.syncing = False
-    return True
-
-
 def _record_start(state: PodState, result: StartResult, now_ns: int, calls: list[Call]) -> bool:
     """Record the result of starting one container, and return whether it runs."""
     index, time_ns, container_id, image_id, ready_delay_ns, error, _, _ = result

@@ -11,7 +11,6 @@ from collections.abc import Callable
 
 from kubesim.api.meta import annotations_of, labels_of
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
-from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
 from kubesim.kubelet.models.contract import ContainerBehaviour, PodBehaviour
@@ -20,7 +19,6 @@ from kubesim.kubelet.pod_state import (
     REPROBE,
     RUNNING,
     START,
-    SYNC_POD,
     UPDATE,
     WAKE,
     Call,
@@ -48,18 +46,8 @@ class PodWorker(StatusWriter):
         self.queue_status()
 
     def start(self) -> None:
-        """Start an admitted Pod. A Pod with nothing to wait for takes a fast path that has the same effect as the START event."""
-        state, parsed = self.state, self.state.parsed
-        if not parsed.allows_fast_start:
-            self.handle((START,))
-            return
-        state.started_ns = self.node.kernel.now_ns
-        state.started = format_time(state.started_ns)
-        state.mounted = state.syncing = True  # there are no volumes to wait for, and the containers are being started
-        state.dirty = self.is_status_queued = True  # the status has changed, and its write is queued below
-        needs_sandbox = True
-        starting.sync_pod(self, (SYNC_POD, needs_sandbox, parsed.all_indexes))  # start all containers
-        self.node.kubelets.queue(self.write)
+        """Start an admitted Pod."""
+        self.handle((START,))
 
     def observe(self, new: Object) -> None:
         """Handle a version of the Pod from the informer, unless it is older than the known one."""

@@ -118,7 +118,8 @@ def test_images_are_listed_and_removed() -> None:
     service = images(False)
     for name in ("small", "big"):
         service.pull_image(name, 0)
-    assert [each.name for each in service.list_images(2 * SECOND)] == ["small"] and service.image_count == 2
+    assert [each.name for each in service.list_images(2 * SECOND)] == ["small"]
+    assert len(service.list_images(1000 * SECOND)) == 2
     assert [each.name for each in service.list_images(3 * SECOND)] == ["big", "small"]
     service.remove_image("big")
     service.remove_image("nothing")

@@ -7,7 +7,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.apiserver.requests import update
 from kubesim.kubelet.models.contract import Image
-from tests.kubelet.world import World, container, pod
+from tests.kubelet.world import World, addresses_in_use, container, pod
 
 IMAGES = {"*": Image(0)}
 
@@ -182,7 +182,7 @@ def test_a_failed_node_is_silent_and_comes_back() -> None:
     assert world.status()["phase"] == world.status("new")["phase"] == "Running"
     assert world.status("job")["phase"] == "Failed"
     assert ("Normal", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.") in world.events()
-    in_use = world.kubelets.nodes["node-0"].network.in_use
+    in_use = addresses_in_use(world.kubelets.nodes["node-0"].network)
     assert len(in_use) == 2 and world.status()["podIP"] in in_use.values() and address
     lease = world.get("node-0", "leases.coordination.k8s.io")
     assert lease["spec"]["renewTime"] > "2026-01-01T00:10:00"
@@ -230,7 +230,7 @@ def test_a_pod_deleted_by_force_is_stopped_on_its_node() -> None:
     agent = world.kubelets.nodes["node-0"]
     assert not world.has() and len(agent.workers) == 1 and agent.resources.pods_used == 0
     world.run(10)
-    assert agent.resources.pods_used == 0 and not agent.workers and not agent.network.in_use
+    assert agent.resources.pods_used == 0 and not agent.workers and not addresses_in_use(agent.network)
 
 
 def test_a_namesake_is_another_pod() -> None:
@@ -290,7 +290,7 @@ def test_host_network_needs_no_address() -> None:
     world.place(pod(hostNetwork=True))
     world.run(5)
     assert world.status()["podIP"] == world.status()["hostIP"]
-    assert world.kubelets.nodes["node-0"].network.in_use == {}
+    assert addresses_in_use(world.kubelets.nodes["node-0"].network) == {}
 
 
 def test_a_pod_that_does_not_tolerate_the_no_execute_taint_of_its_node_is_rejected():

@@ -6,10 +6,9 @@ from typing import Any
 import pytest
 
 from kubesim import Cluster
-from kubesim.kubelet.facts import ParsedSpecCache
 from kubesim.kubelet.image_names import image_reference_error
 from kubesim.kubelet.models.contract import Image
-from tests.kubelet.world import World, container, pod
+from tests.kubelet.world import World, addresses_in_use, container, pod
 
 MEBIBYTE = 1 << 20
 IMAGES = {"*/app:1": Image(100 * MEBIBYTE), "*/log:1": Image(50 * MEBIBYTE), "*/broken:*": Image(0, "not found"), "*": Image(0)}
@@ -173,7 +172,7 @@ def test_a_pod_ends(policy: str, code: str, phase: str, reason: str) -> None:
     conditions = {each["type"]: (each["status"], each.get("reason")) for each in status["conditions"]}
     assert conditions["Ready"] == conditions["ContainersReady"] == ("False", reason)
     assert conditions["PodReadyToStartContainers"] == ("False", None)
-    assert world.kubelets.nodes["node-0"].network.in_use == {}
+    assert addresses_in_use(world.kubelets.nodes["node-0"].network) == {}
     assert world.kubelets.nodes["node-0"].resources.pods_used == 0
 
 
@@ -444,37 +443,6 @@ def test_nobody_waits_for_a_pod_for_ever(image: str, annotations: dict[str, str]
     probe = {"httpGet": {"path": "/", "port": 80}}
     world.place(pod(annotations=annotations, containers=[container(image=f"registry.example/{image}:1", readinessProbe=probe)]))
     assert world.converge()
-
-
-def lived(monkeypatch: pytest.MonkeyPatch, is_general: bool) -> tuple[Any, Any]:
-    """What is written and said of some Pods; ``is_general``: the machine is asked about each step of their lives."""
-    if is_general:
-        of = ParsedSpecCache.of
-
-        def unusual(cache: ParsedSpecCache, spec: Any, *known: Any) -> Any:
-            parsed = of(cache, spec, *known)
-            parsed.allows_fast_start = False
-            return parsed
-
-        monkeypatch.setattr(ParsedSpecCache, "of", unusual)
-    world = World(images=IMAGES)
-    world.place(pod("plain"))
-    world.place(pod("present", restartPolicy="Never"))
-    world.place(pod("two", containers=[container("a"), container("b", image="registry.example/log:1")]))
-    world.place(pod("broken", containers=[container("a"), container("b", image="registry.example/broken:1")]))
-    world.place(pod("late", annotations={"kubesim.dev/ready-after": "3s", "kubesim.dev/run-for": "9s"}))
-    world.run(1)
-    world.place(pod("deleted"))
-    world.run(0.3)
-    world.delete("deleted")
-    world.run(60)
-    events = {name: world.events(name) for name in ("plain", "present", "two", "broken", "late", "deleted")}
-    assert all(events.values())
-    return world.writes, events
-
-
-def test_usual_steps_are_those_of_the_machine(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert lived(monkeypatch, False) == lived(monkeypatch, True)
 
 
 def test_the_deadline_of_a_pod_outlasts_a_reboot():

@@ -40,6 +40,11 @@ def pod(name: str = "web", *, annotations: dict[str, str] | None = None, labels:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container()], **spec}}
 
 
+def addresses_in_use(plugin) -> dict[str, str]:
+    """The address of each sandbox of a CNI plugin."""
+    return {owner: plugin._address_at(offset) for owner, offset in plugin._offset_by_owner.items()}
+
+
 class World:
     """Nodes ``node-0`` ... and whatever the test creates."""
 

@@ -103,11 +103,6 @@ class CniPlugin:
         """Whether every address is in use."""
         return len(self._used_offsets) >= self._address_count
 
-    @property
-    def in_use(self) -> dict[str, str]:
-        """The address of each sandbox, in order of allocation."""
-        return {owner: self._address_at(offset) for owner, offset in self._offset_by_owner.items()}
-
     def _address_at(self, offset: int) -> str:
         if self._prefix:
             return f"{self._prefix}{offset + FIRST_HOST}"

@@ -39,9 +39,5 @@ class ImageService(Protocol):
     def remove_image(self, image: str) -> None:
         """Remove an image from the node."""
 
-    @property
-    def image_count(self) -> int:
-        """The number of images, including those being pulled."""
-
     def list_images(self, now_ns: int) -> Sequence[ImageRecord]:
         """The images on the node, largest first."""

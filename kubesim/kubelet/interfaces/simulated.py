@@ -115,11 +115,6 @@ class SimulatedImages:
             if ready_ns <= now_ns
         ]
 
-    @property
-    def image_count(self) -> int:
-        """The number of images, including those being pulled."""
-        return len(self._records)
-
     def next_arrival_ns(self, now_ns: int) -> int | None:
         """When the next new image will be on the node, or None if none is on its way."""
         if self._busy_until_ns <= now_ns:

@@ -23,7 +23,6 @@ from kubesim.kubelet import resizing
 from kubesim.kubelet.container_config import sub_path_error
 from kubesim.kubelet.facts import INIT
 from kubesim.kubelet.models.default import has_default_method
-from kubesim.kubelet.pod_machine import try_fast_start
 from kubesim.kubelet.pod_state import (
     NEVER_NS,
     RETRY,
@@ -126,14 +125,11 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, indexes: tuple[int
 
 
 def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
-    """Report the end of the start. ``try_fast_start`` is a shortcut past the state machine for the common case."""
+    """Report the end of the start."""
     if sync_id == worker.sync_id and worker.node.alive:
         if not worker.behaviour.is_default:
             results = _with_ready_delays(worker, results)
-        if try_fast_start(worker.state, ip, results):
-            worker.queue_status()
-        else:
-            worker.handle((SYNC, True, ip, results, ""))  # finished, with no sandbox error
+        worker.handle((SYNC, True, ip, results, ""))  # finished, with no sandbox error
         _after_start(worker, results)
 
 

@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX, CniPlugin, node_address, pod_cidr
+from tests.kubelet.world import addresses_in_use
 
 owners = st.sampled_from([f"pod-{index}" for index in range(10)])
 
@@ -35,7 +36,7 @@ def test_never_twice(cidr: str, steps: list[tuple[bool, str]]) -> None:
             assert address not in (network.network_address, network.network_address + 1, network.broadcast_address)
             assert ip not in held.values()
             held[owner] = ip
-        assert plugin.in_use == held
+        assert addresses_in_use(plugin) == held
 
 
 @pytest.mark.slow

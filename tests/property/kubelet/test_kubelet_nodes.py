@@ -17,7 +17,7 @@ from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.pod_state import RUNNING
 from tests import tally
-from tests.kubelet.world import World, container, pod
+from tests.kubelet.world import World, addresses_in_use, container, pod
 
 pytestmark = pytest.mark.slow
 
@@ -205,7 +205,7 @@ class Nodes(RuleBasedStateMachine):
                     assert worker.allocated is None and worker.state.terminating, "N3: a Pod that has left the API is admitted"
                 elif any(each.status == RUNNING for each in worker.state.containers):
                     assert worker.allocated is not None, "N3: a refused Pod runs"
-            addresses += agent.network.in_use.values()
+            addresses += addresses_in_use(agent.network).values()
         assert len(addresses) == len(set(addresses)), "an address is in use twice"
 
     def teardown(self) -> None:
