@@ -1,7 +1,14 @@
 """The fault ``takeover``: a program is paused until a rival has taken over a key that had a lease, such as a lock.
 
 A plain pause seldom brings that about, since the rival may give up before the lease ends, or be done before the program resumes. So the
-rivals are paused too, until the leases have ended. The first to take such a key is paused again, while the program goes on.
+rivals are paused too, until the leases have ended. The first to take such a key is paused again, while the program continues.
+
+For example, with a span of 12 s and leases of 9 s:
+
+- 0 s: alice, who holds the lock, is paused for at most 24 s. Her rival bob is paused at his next response.
+- 12 s: alice's lease has expired, and bob resumes.
+- 13 s: bob takes the lock, and is paused for 3 s. Alice resumes, and acts as if she still held it.
+- 16 s: bob resumes, before his own lease expires.
 """
 
 from collections.abc import Callable
@@ -10,6 +17,8 @@ from kubesim.etcd.lease import Lease
 from kubesim.kernel.time import SECOND
 from kubesim.quorum.environment import Environment
 
+PAUSES_PER_TTL = 3  # the new holder is paused for a third of its lease, which therefore lasts
+
 
 class Takeover:
     """Pauses the program ``host``. The leases end within ``span_ns``, and then the rivals have as long again to take over."""
@@ -17,12 +26,14 @@ class Takeover:
     def __init__(self, environment: Environment, pause: Callable[[str, int], int], host: str, span_ns: int) -> None:
         self._environment = environment
         self._pause = pause
-        self._span_ns = span_ns
         self._expiry_ns = environment.kernel.now_ns + span_ns
         self._old_leases = self._leases_by_lock()
-        self._fault_number = self._pause(host, 2 * span_ns)
+        takeover_ns_max = span_ns  # after the expiry
+        host_pause_ns_max = span_ns + takeover_ns_max
+        self._holder_pause_ns_max = span_ns // PAUSES_PER_TTL
+        self._fault_number = self._pause(host, host_pause_ns_max)
         self._host = host
-        self.end_ns = self._expiry_ns + span_ns + span_ns // 3  # at the latest
+        self.end_ns = self._expiry_ns + takeover_ns_max + self._holder_pause_ns_max  # at the latest
 
     @property
     def is_waiting(self) -> bool:
@@ -43,7 +54,7 @@ class Takeover:
             return
         taken = [lease for lock, lease in self._leases_by_lock().items() if self._old_leases.get(lock, lease).lease_id != lease.lease_id]
         if taken:
-            self._pause(rival, min(taken[0].ttl_seconds * SECOND, self._span_ns) // 3)  # so that its own lease lasts
+            self._pause(rival, min(taken[0].ttl_seconds * SECOND // PAUSES_PER_TTL, self._holder_pause_ns_max))
             self._environment.faults.end(self._fault_number)
 
     def _leases_by_lock(self) -> dict[bytes, Lease]:

@@ -8,7 +8,7 @@ next writes. To tell a late program from a wrong one, a run can be repeated with
 recovered. The scenario's own leases are renewed meanwhile, so that the wait does not end them.
 
 After the scenario, the programs *settle*: they run on without faults. If the keys in etcd then differ from those of the run without faults,
-the programs get a *last chance* of some more minutes.
+the programs get a *grace period* of some more minutes.
 
 If the scenario only reads after its last step, the programs do the same whether it returns at once or waits for them first. So the run
 without that wait need not settle (``may_stop_early``), and the wait of the repeated run counts as its settling (``settling_step``).
@@ -49,7 +49,7 @@ from kubesim.testing.search.status import status
 Scenario = Callable[[Quorum], object]
 Invariant = Callable[[Mapping[bytes, bytes]], object]
 LOG_LINES = 20
-LAST_CHANCE_SECONDS = 300  # for a program that is only late, or that changes its keys only seldom
+GRACE_PERIOD_SECONDS = 300  # for a program that is only late, or that changes its keys only seldom
 RENEWER = "lease-renewer"  # the host that renews the scenario's leases during a wait
 
 
@@ -145,7 +145,7 @@ class Run:
         return len(self.step_leases)
 
     @property
-    def could_have_waited(self) -> bool:
+    def last_step_had_no_wait(self) -> bool:
         """Whether a step has ended, and the last such step had no wait."""
         return self.last_step > 0 and self.last_step not in self.planned_waits
 
@@ -244,7 +244,7 @@ class Run:
         """Run on after the scenario, until the programs have recovered from all faults."""
         self.injector.is_settling = True
         self.has_ended_early = self.injector.is_recovering
-        if self.may_stop_early and self.has_ended_early and self.could_have_waited and self._has_only_read_since_last_step():
+        if self.may_stop_early and self.has_ended_early and self.last_step_had_no_wait and self._has_only_read_since_last_step():
             self.has_stopped_early = True
             return
         has_settled_in_wait = 0 < self.settling_step == self.last_step and self._has_only_read_since_last_step()
@@ -260,10 +260,10 @@ class Run:
         while self.injector.is_recovering:
             self.pass_time(self.injector.recovered_ns - self._kernel.now_ns)
 
-    def give_last_chance(self) -> None:
+    def run_grace_period(self) -> None:
         """Run on for some minutes, so that a program that is only late can catch up."""
         with self.recording_failure():
-            self._run_until_recovered(LAST_CHANCE_SECONDS * SECOND)
+            self._run_until_recovered(GRACE_PERIOD_SECONDS * SECOND)
 
     def warn_of_late_invariant(self) -> None:
         """Warn of an invariant that has broken since ``play``. The user may have written it only for the length of the scenario."""
@@ -337,9 +337,9 @@ class Run:
     def keys(self) -> Keys:
         """Return the keys that are compared.
 
-        Keys with a very long lease are left out. They outlast the last chance, and so do not show whether a program still renews the lease.
+        Keys with a long lease are left out. They outlast the grace period, and so do not show whether a program still renews the lease.
         """
-        long_leases = {lease_id for lease_id, lease in self._leases().items() if lease.ttl_seconds >= LAST_CHANCE_SECONDS}
+        long_leases = {lease_id for lease_id, lease in self._leases().items() if lease.ttl_seconds >= GRACE_PERIOD_SECONDS}
         records = self._history.range(b"\0", b"\0").kvs  # in etcd, this range means all keys
         return keys_of((each for each in records if each.lease not in long_leases), self.setup.ignore)
 

@@ -9,7 +9,7 @@ A *step* is one ``run_*`` call of the scenario. An assertion after a step may fa
 then repeated with a *wait* at the end of that step, until the programs have recovered.
 
 ``run`` checks one plan in three stages. It plays the plan, with more waits for as long as the scenario fails too early. If the run then
-passes, it makes sure that the scenario did not merely end before the fault did its harm. If the run fails, it looks for an *excuse*: a
+passes, it makes sure that the scenario did not merely end before the fault did its harm. If the run fails, it looks for an *exemption*: a
 *control run*, with the same waits and no fault, may fail in the same way.
 
 The first two stages would both simulate the recovery. If the scenario only reads after its last step, the first stage therefore stops when
@@ -108,7 +108,7 @@ class RunChecker(Subject):
             if finding is not None and finding.oracle == "stuck":  # the first run went on for this long, too
                 with run.recording_failure():
                     run.pass_time(run.injector.settle_ns)
-                run.give_last_chance()
+                run.run_grace_period()
                 finding = run.finding or self._end_state_finding(run)
             if finding is not None or has_other_requests:
                 reason = "two runs sent different requests" if finding is None else f"in a later run, {finding.summary}"
@@ -190,15 +190,15 @@ class RunChecker(Subject):
                 run = self._play(plan, run.planned_waits)
         unchecked = ended_threads(run.quorum.processes)
         if run.finding is not None:
-            excuse = self._excuse(run, run.finding)
-            if not excuse:
+            exemption = self._exemption(run, run.finding)
+            if not exemption:
                 return Evidence(run.report)
-            doubts.insert(0, set_aside(run.finding, excuse))
+            doubts.insert(0, set_aside(run.finding, exemption))
         elif repeated and repeated.finding:
-            excuse = self._excuse(repeated, repeated.finding)
-            if not excuse:
+            exemption = self._exemption(repeated, repeated.finding)
+            if not exemption:
                 return Evidence(repeated.report)
-            unchecked["after-recovery"] = f"the scenario's end after the recovery: {set_aside(repeated.finding, excuse).summary}"
+            unchecked["after-recovery"] = f"the scenario's end after the recovery: {set_aside(repeated.finding, exemption).summary}"
         doubts += filter(None, [run.doubt])
         is_reached = len(run.injector.hits) == len(plan)
         is_compared = run.finding is None
@@ -217,7 +217,7 @@ class RunChecker(Subject):
         doubts: list[Finding] = []
         while True:
             run = self._play(plan, waits, may_stop_early=True)
-            could_wait_help = run.has_failed_early and run.could_have_waited
+            could_wait_help = run.has_failed_early and run.last_step_had_no_wait
             if run.finding is None or not could_wait_help:
                 return run, doubts
             if not isinstance(run.finding.cause, Unavailable):  # that is no failed check, but the fault's effect on the scenario's client
@@ -231,7 +231,7 @@ class RunChecker(Subject):
 
         The scenario's last assertions may have held only because the fault had yet to do its harm.
         """
-        if run.finding is not None or not run.has_ended_early or not run.could_have_waited:
+        if run.finding is not None or not run.has_ended_early or not run.last_step_had_no_wait:
             return None
         waits = dict.fromkeys([*run.planned_waits, run.last_step], 0)
         return self._play(run.plan, waits, settling_step=run.last_step if run.has_stopped_early else 0)
@@ -244,13 +244,13 @@ class RunChecker(Subject):
             run.may_stop_early, run.settling_step = may_stop_early, settling_step
             run.play()
             if run.finding is None and not run.has_stopped_early and self._end_state_finding(run):
-                run.give_last_chance()
+                run.run_grace_period()
                 run.finding = run.finding or self._end_state_finding(run)
                 run.warn_of_late_invariant()
             run.report = run.finding and run.violation(run.finding)
         return run
 
-    def _excuse(self, run: Run, finding: Finding) -> str:
+    def _exemption(self, run: Run, finding: Finding) -> str:
         """Return why the programs cannot be blamed for a finding, or "". There are two such reasons.
 
         The fault may have disturbed the scenario itself, so that it raised too early, or made other writes than without faults. Or the mere
@@ -302,7 +302,7 @@ def _keys_at_rest(run: Run) -> ExpectedKeys:
             run.pass_time(run.injector.settle_ns)
     # Run on for even longer, unless it is clear by now that there is nothing to compare: the keys change, and none has a lease.
     if run.finding is None and (first.leased or run.keys() == first):
-        run.give_last_chance()
+        run.run_grace_period()
     if finding := run.finding or _lasting_failure(run):
         raise run.violation(finding._replace(summary=finding.summary + _grpcio_hint(run)))
     return ExpectedKeys(first, run.changes_after(change_count), run.keys())
