@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kubesim.kernel.time import format_duration
-from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, STARTUP, ParsedProbe
+from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, READINESS, STARTUP, ParsedProbe
 from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, PodBehaviour
 from kubesim.kubelet.pod_state import NEVER_NS, RUNNING, Container
 from kubesim.kubelet.worker.context import PodContext
@@ -100,14 +100,16 @@ def probe_causes(worker: PodContext) -> Iterator[str]:
     for container in worker.state.containers:
         if container.ready or not container.attempt:
             continue
-        time_ns = container.history.finished_ns if container.history and container.status != RUNNING else worker.node.kernel.now_ns
-        if container.status == RUNNING and container.probes:
-            probes = [each.parsed for each in container.probes if each]
-        else:  # only these two can have stopped it
-            probes = [each for each in container.parsed.probes if each and each.kind in (STARTUP, LIVENESS)]
-        for probe in probes:
+        time_ns = worker.node.kernel.now_ns
+        kinds: tuple[int, ...] = (READINESS, LIVENESS) if container.started else (STARTUP,)
+        if container.status != RUNNING and container.history:
+            time_ns = container.history.finished_ns
+            kinds = (STARTUP, LIVENESS)  # only these can have stopped it
+        for probe in filter(None, (container.parsed.probes[kind] for kind in kinds)):
             if refusal := _probe_refusal(worker, container, probe, time_ns):
                 yield f'the {PROBE_NAMES[probe.kind].lower()} probe of "{container.parsed.name}" fails: {refusal.cause}'
+                if probe.kind == STARTUP:  # so the liveness probe has not run
+                    break
 
 
 def _probe_refusal(worker: PodContext, container: Container, probe: ParsedProbe, time_ns: int) -> Refusal | None:

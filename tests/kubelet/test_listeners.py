@@ -1,9 +1,12 @@
 """The settings ``listens`` and ``listens-after`` in whole clusters: their errors, ``waits``, and copies of a cluster."""
 
+from copy import deepcopy
+
 import pytest
 
 from kubesim import Cluster
 from kubesim.kubelet.models.annotations import behaviour_of
+from kubesim.kubelet.models.behaviors import DEFINITION
 from kubesim.testing import builders
 
 
@@ -72,6 +75,31 @@ def test_a_copy_keeps_the_settings_and_follows_an_edit(way, tmp_path):
     assert "nothing listens on port 81" in str(copy.waits())
     copy.apply(behavior(listens=81))
     assert is_ready(copy.run_for("11s"))
+
+
+def test_a_cluster_that_was_saved_without_the_settings_takes_them(tmp_path):
+    definition = deepcopy(DEFINITION)
+    del definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["listens"]
+    cluster = Cluster(nodes=1)
+    cluster.apply([definition, behavior(readyAfter=1), shop(readinessProbe={"tcpSocket": {"port": 81}})])
+    cluster.run_for("1m").save(tmp_path / "saved.json")
+    loaded = Cluster.load(tmp_path / "saved.json")
+    loaded.apply(behavior(listens=80))
+    assert is_ready(cluster) and not is_ready(loaded.run_for("1m"))
+
+
+@pytest.mark.parametrize("is_on_host", [False, True])
+def test_a_sidecars_port_serves_the_whole_pod_and_udp_ports_stay(is_on_host):
+    sidecar = {"name": "proxy", "image": "proxy:1", "restartPolicy": "Always"}
+    pod = builders.pod("web", hostNetwork=is_on_host, initContainers=[sidecar])
+    pod["metadata"]["annotations"] = {"kubesim.dev/listens.proxy": "15020", "kubesim.dev/listens.main": "80"}
+    pod["spec"]["containers"][0].update(readinessProbe={"httpGet": {"port": 15020}}, ports=[{"containerPort": 53, "protocol": "UDP"}])
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod)
+    assert is_ready(cluster.run_for("1m"))
+    address = cluster.get("Pod", "web")["status"]["podIP"]
+    ports = [("tcp", 80), ("tcp", 15020), ("udp", 53), ("tcp", 53), ("udp", 80)]
+    assert [each for each in ports if cluster.connect(None, f"{each[0]}://{address}:{each[1]}")] == ports[:3]
 
 
 def test_right_settings_change_nothing():

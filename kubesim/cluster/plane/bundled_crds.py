@@ -10,7 +10,7 @@ from kubesim.api import storage_driver
 from kubesim.api.meta import name_of
 from kubesim.api.reading.documents import value_at
 from kubesim.apiserver.registry import Resource
-from kubesim.apiserver.requests import create
+from kubesim.apiserver.requests import create, patch
 from kubesim.cluster.plane.api_client import ApiClient
 from kubesim.controllers.volume import snapshots
 from kubesim.hosting.threads import in_process, sleep
@@ -62,6 +62,18 @@ def install_bundled_crds(apiserver: ApiClient, objects: Sequence[Object]) -> Non
             if apiserver.peek(DEFINITIONS, "", name) is None:
                 apiserver.call(create(DEFINITIONS, "", definition))
             await_served(apiserver, name, before=None)
+    if _version_of(behaviors.DEFINITION) in used_versions and behaviors.RESOURCE not in given_crd_names:
+        _add_missing_settings(apiserver)
+
+
+def _add_missing_settings(apiserver: ApiClient) -> None:
+    """Update the definition of Behaviors in a cluster that a release with fewer settings has saved."""
+    stored = apiserver.peek(DEFINITIONS, "", behaviors.RESOURCE)
+    fields = stored and value_at(stored["spec"]["versions"][0], "schema.openAPIV3Schema.properties.spec.properties")
+    if fields and behaviors.SETTING_BY_FIELD.keys() - fields.keys():
+        before = apiserver.registry.by_name.get(behaviors.RESOURCE)
+        apiserver.call(patch(DEFINITIONS, "", behaviors.RESOURCE, {"spec": {"versions": behaviors.DEFINITION["spec"]["versions"]}}))
+        await_served(apiserver, behaviors.RESOURCE, before)
 
 
 def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> None:

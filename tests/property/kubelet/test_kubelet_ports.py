@@ -8,6 +8,7 @@ from math import inf
 from random import Random
 
 import pytest
+from hypothesis import example
 
 from kubesim import Cluster
 from kubesim.kubelet.models.contract import Image
@@ -150,7 +151,9 @@ def check(cluster, programs, time):
 
 
 @pytest.mark.slow
-@for_seeds(40)
+@for_seeds(30)
+@example(seed=1115)  # a probe reaches another container, which exits
+@example(seed=1013)  # an edit comes while a probe waits for its port to open
 def test_probes_and_connections_follow_the_settings(seed):
     rng = Random(seed)
     programs = [draw_program(rng, name) for name in rng.choice(["a", "ab", "ab"])]
