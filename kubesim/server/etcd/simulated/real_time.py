@@ -10,7 +10,7 @@ from kubesim.hosting.threads import in_process
 from kubesim.hosting.threads.server_loop import ServerLoop
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
-from kubesim.quorum.environment import Driver, Result
+from kubesim.quorum.environment import Driver
 
 POLL_SECONDS = 0.002  # between two checks of a predicate
 SLEEP_MILLISECONDS_MAX = 1_000
@@ -105,7 +105,7 @@ class RealTimeDriver(Driver):
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(lambda: None)
 
-    def wait(self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
+    def wait[Result](self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
         """Call ``start(done)``, wait in real time, and return the argument of ``done``. Raises TimeoutError."""
         if self._has_kernel_access():
             return super().wait(start, timeout_ns)
