@@ -25,6 +25,7 @@ _QUALIFIED = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _LABEL_VALUE = f"({_QUALIFIED})?"
 _CONFIG_KEY = "[-._a-zA-Z0-9]+"
 _PERCENT = "[0-9]+%"
+_OCTET = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
 
 _is_dns_label = re.compile(_DNS_LABEL + r"\Z").match
 _is_dns_subdomain = re.compile(_DNS_SUBDOMAIN + r"\Z").match
@@ -35,7 +36,8 @@ _is_config_key = re.compile(_CONFIG_KEY + r"\Z").match
 _is_port_charset = re.compile(r"[-a-z0-9]+\Z").match
 _is_header_name = re.compile(r"[-A-Za-z0-9]+\Z").match
 _is_percent = re.compile(_PERCENT + r"\Z").match
-is_plain_ipv4 = texts.is_plain_ipv4  # a compiled test for a dotted-decimal address
+is_plain_ipv4 = re.compile(rf"{_OCTET}\.{_OCTET}\.{_OCTET}\.{_OCTET}").fullmatch  # dotted decimal, without leading zeros
+_is_node_network = re.compile(rf"{_OCTET}\.{_OCTET}\.{_OCTET}\.0/24").fullmatch  # each Node has one, and ``ipaddress`` is slow
 _sub_leading_zeros = re.compile(r"(?<![0-9])0+(?=[0-9])").sub
 _has_letter = re.compile("[a-z]").search
 _is_relaxed_env_name = re.compile(r"[ -<>-~]+\Z").match
@@ -301,7 +303,7 @@ def network_of(cidr: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
 
 def check_cidr(text: str) -> list[str]:
     """A network such as 10.0.0.0/24."""
-    problem = "" if texts.is_plain_network(text) else _cidr_problem(text)
+    problem = "" if _is_node_network(text) else _cidr_problem(text)
     return [problem] if problem else []
 
 

@@ -1,14 +1,13 @@
-"""The compiled checks of labels and networks agree with the rules."""
+"""The fast checks of labels and addresses agree with the rules."""
 
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 
-import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kubesim._core.api.texts import is_dns_label, is_plain_network
+from kubesim._core.api.texts import is_dns_label
 from kubesim.api import names
-from kubesim.api.names import annotation_errors, check_dns_label
+from kubesim.api.names import annotation_errors
 
 LONG = ("a" * 63, "a" * 64, "a." * 126 + "a", "a." * 127 + "a", "example.com/" + "b" * 63)
 texts = st.one_of(st.text("aZ0-._/é", max_size=6), st.sampled_from(LONG))
@@ -19,8 +18,8 @@ texts = st.one_of(st.text("aZ0-._/é", max_size=6), st.sampled_from(LONG))
 @example("-")
 @example("a-")
 @example("a-b")
-def test_a_dns_label_is_judged_as_the_rule_does(text: str) -> None:
-    assert is_dns_label(text) == (not check_dns_label(text))
+def test_a_dns_label_is_checked_as_the_rule_does(text: str) -> None:
+    assert is_dns_label(text) == (len(text) <= names.LABEL_SIZE_MAX and bool(names._is_dns_label(text)))
 
 
 def test_annotations_are_limited_in_bytes_not_in_letters() -> None:
@@ -29,20 +28,21 @@ def test_annotations_are_limited_in_bytes_not_in_letters() -> None:
     assert not annotation_errors({"a": long["a"][1:]}, "")
 
 
-@given(st.integers(0, 2**32 - 1), st.integers(0, 40), st.integers(0, 32))
-def test_a_plain_network_has_no_bits_beyond_its_size(number: int, size: int, zeros: int) -> None:
-    text = f"{number >> 24}.{number >> 16 & 255}.{number >> 8 & 255}.{number >> zeros << zeros & 255}/{size}"
-    assert is_plain_network(text) == (10 <= size <= 32 and _is_network(text))
-
-
-def _is_network(text: str) -> bool:
+def is_accepted(parse, text):
     try:
-        IPv4Network(text)
+        parse(text)
     except ValueError:
         return False
     return True
 
 
-@pytest.mark.parametrize("text", ["", "/24", "10.0.0.0", "10.0.0.0/8", "10.0.0.0/024", "10.0.0.0/2é", "010.0.0.0/16", "10.0.0.0/1:"])
-def test_other_networks_are_not_plain(text: str) -> None:
-    assert not is_plain_network(text)
+octets = st.one_of(st.integers(-1, 300).map(str), st.sampled_from(("", "0", "00", "01", "٣", " 1", "1\n", "999999999999")))
+
+
+@given(st.lists(octets, min_size=3, max_size=5).map(".".join))
+@example("255.255.255.255")
+@example("10.244.3.0")
+@example("10.244.3.1")
+def test_the_patterns_for_addresses_agree_with_the_standard_library(text: str) -> None:
+    assert bool(names.is_plain_ipv4(text)) == is_accepted(IPv4Address, text)
+    assert bool(names._is_node_network(f"{text}/24")) == is_accepted(IPv4Network, f"{text}/24")

@@ -8,25 +8,24 @@ from cpython.list cimport PyList_GET_SIZE
 from cpython.ref cimport PyObject
 
 from kubesim._core.api.mappings cimport dict_get
-from kubesim._core.api.texts cimport is_plain_ipv4
 
 
-def fields_to_validate(after not None, before not None, tuple names not None):
+def fields_to_validate(after not None, before not None, tuple names not None, is_ipv4):
     """Return those of the field ``names`` whose values differ, by identity, between the dicts ``after`` and ``before``.
 
     The dicts are a Pod's new and old status. A field such as ``podIPs`` is left out if it is a list of one valid IPv4 address, as in
     ``[{"ip": "10.0.0.1"}]``, because it then needs no further validation.
     """
     changed = [name for name in names if dict_get(after, name) is not dict_get(before, name)]
-    return [name for name in changed if not is_single_ipv4_entry(dict_get(after, name))]
+    return [name for name in changed if not is_single_ipv4_entry(dict_get(after, name), is_ipv4)]
 
 
-cdef bint is_single_ipv4_entry(object value) except -1:
+cdef bint is_single_ipv4_entry(object value, object is_ipv4) except -1:
     cdef object address
     if not isinstance(value, list) or PyList_GET_SIZE(value) != 1 or not isinstance((<list> value)[0], dict):
         return False
     address = dict_get((<list> value)[0], "ip")
-    return isinstance(address, str) and is_plain_ipv4(address)
+    return isinstance(address, str) and is_ipv4(address)
 
 
 def keep_all_but_status(new not None, old not None):

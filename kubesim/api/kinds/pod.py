@@ -103,7 +103,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     after, before = new.get("status") or {}, old.get("status") or {}
     # ``fields_to_validate`` leaves out the unchanged fields, and address lists that consist of one valid IPv4 address.
-    for name in fields_to_validate(after, before, _VALIDATED_STATUS_FIELDS):
+    for name in fields_to_validate(after, before, _VALIDATED_STATUS_FIELDS, names.is_plain_ipv4):
         value = after.get(name)
         if name == "qosClass":
             errs += immutable_errors(value, before.get(name), "status.qosClass")
