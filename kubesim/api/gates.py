@@ -43,7 +43,7 @@ def is_on_by_default(name: str, version: Version) -> bool:
     return minor in data.load("gates")["onByDefault"][name]
 
 
-def gate_warning(name: str, is_on: bool, version: Version) -> str:
+def gate_warning(name: str) -> str:
     """Return why setting a gate does not do what it does upstream, or "" if it does."""
     return "" if name in data.load("gates")["modelled"] else "has no effect, because kubesim does not model this gate"
 

@@ -81,7 +81,7 @@ class Release:
             text = f"Kubernetes {self.replaces} runs as {self.version}, since kubesim has 1.{OLDEST} to 1.{NEWEST}"
             yield Problem("kubernetes_version", text, code="other-version")
         for name, is_on in self.gates:
-            if why := gates.gate_warning(name, is_on, (self.minor, self.patch)):
+            if why := gates.gate_warning(name):
                 yield Problem("feature_gates", f"{name}={str(is_on).lower()} {why}", code="gate-not-modelled")
 
 

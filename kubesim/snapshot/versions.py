@@ -93,7 +93,7 @@ def _gates_in_use(snapshot: Snapshot, release: Release) -> Iterator[str]:
             continue
         for use in fields.uses(obj, kind.schema):  # each use of a field that the release would drop
             # ``gate_warning`` explains why turning a gate on would not work as upstream. It is empty if kubesim models the gate.
-            is_modelled = not gates.gate_warning(use.rule.feature, True, (release.minor, release.patch))
+            is_modelled = not gates.gate_warning(use.rule.feature)
             if is_modelled:
                 yield use.rule.feature
             elif use.path[0] != "status":

@@ -20,7 +20,7 @@ from kubesim.api.selectors import Selector
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.dynamic import webhooks
 from kubesim.apiserver.dynamic.matching import namespace_selectors
-from kubesim.apiserver.dynamic.operation import DELETE, Operation
+from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.dynamic.versions import VersionConverter
 from kubesim.apiserver.outbound import OutboundRequest
 from kubesim.apiserver.registry import ADMISSION_CONFIG, EVENTS, Resource
@@ -296,4 +296,4 @@ def _namespace_for_cel(namespace: Object) -> Object:
     return {**{key: namespace[key] for key in NAMESPACE_FIELDS if key in namespace}, "metadata": metadata}
 
 
-__all__ = ["DELETE", "DynamicAdmission", "Operation"]
+__all__ = ["DynamicAdmission", "Operation"]

@@ -39,7 +39,7 @@ def update_scale(api: Pipeline, resource: Resource, request: Request) -> Generat
         version = api_version.rpartition("/")[2]
         head = f'{kind} in version "{version}" cannot be handled as a Scale: '
         raise bad_request(f"{head}converting ({version}.{kind}) to (autoscaling.Scale): unknown conversion")
-    check_request(resource, request, body)
+    check_request(request, body)
     return (yield from _write_scale(api, resource, request, lambda _: request.obj))
 
 

@@ -61,7 +61,7 @@ def applied(api: Pipeline, resource: Resource, request: Request, old: Object | N
     new = api.fields.apply(resource, request, old)
     if request.options.get("duplicates"):
         _report_duplicate_keys(request, request.options["duplicates"])
-    check_request(resource, request, new)
+    check_request(request, new)
     return new
 
 
@@ -87,7 +87,7 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
     if new is old and not request.options.get("duplicates"):  # "duplicates" has a message for each repeated key in the body
         return old
     if patch_type == "strategic":
-        check_request(resource, request, new)
+        check_request(request, new)
     if (new.get("apiVersion"), new.get("kind")) != (kind.api_version, kind.kind):
         new = _undo_or_reject_kind_change(resource, request, old, new)
     decoded = _decode_changes(resource, request, old, new)
@@ -124,7 +124,7 @@ def _decode_changes(resource: Resource, request: Request, old: Object, new: Obje
             raise _invalid_patch(resource, request, old, why)
     unknown = [problem.message for problem in problems if problem.kind == "unknown"]
     _report_strict_errors(resource, request, old, sorted(unknown) if is_strategic else unknown)
-    check_request(resource, request, new)
+    check_request(request, new)
 
     cleaned_fields = changed_fields if only_removes else _cleaned(changed_fields, changed_entries, kind.schema)
     if cleaned_fields is not changed_fields and isinstance(request.options, dict):

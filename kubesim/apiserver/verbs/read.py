@@ -57,7 +57,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     options = request.options
     selection = (request.namespace, options.get("labelSelector", ""), options.get("fieldSelector", ""))
     matches = compile_selection(resource, *selection)
-    revision, start_key = _list_start(resource, request, api.storage.store.revision)
+    revision, start_key = _list_start(request, api.storage.store.revision)
     start, end = resource.range(request.namespace)
     # Upstream serves resourceVersion=0 from its watch cache, which ignores the limit.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
@@ -107,7 +107,7 @@ def _range_start(api: Pipeline, request: Request) -> bytes:
     return api.storage.registry.resource(request.resource).range(request.namespace)[0]
 
 
-def _list_start(resource: Resource, request: Request, latest: int) -> tuple[int, str]:
+def _list_start(request: Request, latest: int) -> tuple[int, str]:
     """Return the revision to list at (0 for the latest) and the key to start at (empty for the first)."""
     options = request.options
     version_text, match, token = options.get("resourceVersion"), options.get("resourceVersionMatch"), options.get("continue")

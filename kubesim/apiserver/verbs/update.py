@@ -28,7 +28,7 @@ TRIES_MAX = 5
 def update(strategy: Strategy, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Any]:
     """Replace an object or a subresource; return it as stored. Raises ApiError 400, 404, 409 or 422."""
     body = with_type_meta(resource, request.obj)
-    check_request(resource, request, body)
+    check_request(request, body)
     allows_create = strategy.is_main_resource and resource.kind.allow_create_on_update
     may_create = allows_create and body["metadata"].get("resourceVersion") in (None, "", "0")
     if may_create and (yield ("get", resource.key(request.namespace, request.name))) is None:
@@ -46,7 +46,7 @@ def with_type_meta(resource: Resource, body: Object) -> Object:
     return {**body, "apiVersion": resource.api_version, "kind": resource.kind.kind}
 
 
-def check_request(resource: Resource, request: Request, body: Object) -> None:
+def check_request(request: Request, body: Object) -> None:
     """Raise 400 when the body names another object than the request."""
     metadata = body.get("metadata") or {}
     name = metadata.get("name")

@@ -4,8 +4,6 @@ This is the reference implementation of the scheduling cycle, with which the com
 a cycle, and explains how it came about.
 """
 
-from kubesim.scheduler.runtime.cycle import SignatureStateCache
-from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NodeVerdicts
 
-__all__ = ["Framework", "NodeVerdicts", "SignatureStateCache"]
+__all__ = ["NodeVerdicts"]

@@ -4,9 +4,9 @@ The decoder is compiled.
 """
 
 from kubesim._core.server.hpack import Decoder, Headers, HpackError
-from kubesim._core.server.hpack_tables import HEADER_BYTES_MAX, STATIC_INDEX, STATIC_TABLE
+from kubesim._core.server.hpack_tables import STATIC_INDEX, STATIC_TABLE
 
-__all__ = ["HEADER_BYTES_MAX", "Decoder", "Headers", "HpackError", "encode"]
+__all__ = ["Decoder", "Headers", "HpackError", "encode"]
 
 
 def _encode_integer(number: int, prefix_bits: int, flags: int) -> bytes:
