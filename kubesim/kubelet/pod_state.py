@@ -181,6 +181,7 @@ class PodState:
         dirty: The status has changed since it was last rendered.
         mounted: All volumes are mounted.
         sandbox: The sandbox exists.
+        is_sandbox_stuck: A fault keeps the sandbox from stopping when the Pod is deleted.
         terminating: The Pod has begun to terminate. This stays true afterwards.
         done: The Pod has terminated: no container runs, or ever will.
         deleted: The API object has a deletionTimestamp.
@@ -205,6 +206,7 @@ class PodState:
         "gone",
         "initialized",
         "ip",
+        "is_sandbox_stuck",
         "kill_at_ns",
         "message",
         "metadata",
@@ -244,6 +246,7 @@ class PodState:
         self.deleted = self.gone = self.rejected = self.restarting = False
         self.sandbox_due_ns = 0  # after a failure, the earliest time to try to create the sandbox again
         self.sandbox_failures = 0
+        self.is_sandbox_stuck = False
         self.awaits_retry = False  # the cause of a failure has changed since the last attempt began, so the next retry may succeed
         self.wake_ns = 0
         self.kill_at_ns = 0  # when the grace period of the termination ends

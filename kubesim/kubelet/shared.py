@@ -60,6 +60,7 @@ class SharedState:
         self.existing_images: tuple[str, ...] = ()  # if there are any, the pull of every other image fails
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
+        self.stop_listeners: list[Callable[[str, str], object]] = []  # called with the node and the uid of a Pod that stops a container
         self.resizes_pod_resources = True  # whether Pod-level resources can be resized, and so are reported in a Pod's status
         self.unknown_port_error = 'strconv.Atoi: parsing "{}": invalid syntax'  # for a probe's port name that its container lacks
         self.application: Application | None = None

@@ -38,6 +38,10 @@ from kubesim.kubelet.pod_state import (
 
 UNKNOWN_REASON = "ContainerStatusUnknown"
 UNKNOWN_MESSAGE = "The container could not be located when the pod was terminated"
+STUCK_SANDBOX_MESSAGE = (
+    'error killing pod: failed to "KillPodSandbox" for "{}" with KillPodSandboxError: '
+    '"rpc error: code = DeadlineExceeded desc = context deadline exceeded"'
+)
 
 
 def stop_container(container: Container, grace_ns: int, message: str, calls: list[Call]) -> None:
@@ -79,6 +83,8 @@ def on_object_removed(state: PodState, now_ns: int, calls: list[Call]) -> None:
     state.dirty = False
     if state.done:
         calls.append((FORGET,))
+    elif state.is_sandbox_stuck and state.terminating:  # a forced deletion ends that fault for this Pod
+        advance(state, now_ns, calls)
     else:
         _terminate(state, state.parsed.grace_ns, now_ns, calls)
 
@@ -120,7 +126,10 @@ def advance(state: PodState, now_ns: int, calls: list[Call]) -> None:
     """Stop the next containers in termination order, or finish if none is running."""
     running = [container for container in state.containers if container.status == RUNNING]
     if not running:
-        _finish(state, calls)
+        if state.is_sandbox_stuck and state.sandbox and state.deleted and not state.gone:
+            calls.append((RECORD, "Warning", "FailedKillPod", STUCK_SANDBOX_MESSAGE.format(state.metadata["uid"]), None))
+        else:
+            _finish(state, calls)
         return
     if now_ns >= state.kill_at_ns:
         next_to_stop = running

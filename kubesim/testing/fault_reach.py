@@ -9,15 +9,18 @@ from collections.abc import Collection, Iterator
 
 from kubesim.cluster.cluster import Cluster
 from kubesim.faults import api
+from kubesim.faults.contract import Fault
 from kubesim.faults.interceptor import RequestInfo
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import format_duration
+from kubesim.kernel.time import MINUTE, format_duration
 from kubesim.testing.generate.fault_kinds import ROWS, never_drawn
 from kubesim.testing.generate.faults import targets_of
 from kubesim.testing.machine_record import MachineRecord
 
 COUNT_LABELS = ((10, "10 or more"), (3, "3 to 9"), (1, "1 or 2"), (0, "0"))  # each with its lowest count
 HITS_MAX = 5
+EXPIRING_NS_MAX = 15 * MINUTE
 
 
 class LastHits:
@@ -84,6 +87,13 @@ class FaultReach:
     def _on_request(self, request: RequestInfo, kind: str) -> None:
         if kind == api.DROP_EVENT:
             self._programs_with_lost_events[request.user] = None
+
+    def should_end_early(self, fault: Fault) -> bool:
+        """Whether ``heal`` ends a fault at once. A pause of a program and a stuck Pod find bugs only by outlasting a Lease or a timeout."""
+        programs = self._cluster.supervisor.controllers
+        is_pause_of_program = fault.kind.name == "pause" and fault.parameters["component"] in programs
+        needs_time = is_pause_of_program or (fault.kind.name == STUCK_TERMINATION and bool(programs))
+        return not needs_time or fault.duration_ns is None or fault.duration_ns > EXPIRING_NS_MAX
 
     def restart_programs_with_lost_events(self) -> None:
         """Make them list again. No real watch loses an event, so a correct program need not notice that."""

@@ -244,10 +244,14 @@ class ClusterMachine(HealingMachine, is_built_in=True):
     def heal(self) -> None:
         """End all faults, suspend CronJobs, and run until the cluster has converged.
 
-        A fault with a later ``at`` still begins. If it has no duration, it then ends at once.
+        A pause of a program and a stuck termination last for their duration, if that is at most 15 minutes. A fault with a later ``at``
+        still begins. If it has no duration, it then ends at once.
         """
         cluster = self.cluster
-        self.__end_faults()
+        cluster.run_for(0)  # a fault that was just injected begins only when the cluster runs
+        for number, fault in reversed(cluster.faults.active().items()):
+            if self.__reach.should_end_early(fault):
+                cluster.faults.end(number)
         cluster.faults.limit_scheduled()
         if cluster.supervisor.controllers and self.__request_faults.is_waiting:
             self.__run_for("10s")  # give the request faults that are still armed a chance to hit a request

@@ -106,6 +106,14 @@ def effects_on_workload(fault):
     return seen
 
 
+def effects_on_deletion(fault):
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.deployment("web", 1))
+    fault(cluster.run_until_converged())
+    cluster.delete("Deployment", "web")
+    return {event["reason"] for event in cluster.run_for("1m").objects("events")}
+
+
 def effects_on_traffic(fault):
     cluster = Cluster(nodes=2)
     cluster.apply(builders.pod("a", nodeName="node-1"), builders.pod("b", nodeName="node-2"))
@@ -143,6 +151,7 @@ EFFECTS = {
         "crash-loop": "Error", "oom": "OOMKilled", "kill-pods": "lost Pod", "cordon-node": "cordon", "drain-node": "lost Pod",
         "stock-out": "FailedToScaleUpGroup", "spot-interruption": "lost Pod",
     },
+    effects_on_deletion: {"stuck-termination": "FailedKillPod"},
     effects_on_traffic: {"slow-link": "latency"},
     effects_on_leases: {"drift-clock": "early expiry"},
 }  # fmt: skip

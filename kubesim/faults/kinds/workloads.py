@@ -1,4 +1,4 @@
-"""The injectable faults that affect workloads: failing image pulls, OOM kills, crash loops and deleted Pods.
+"""The injectable faults that affect workloads: failing image pulls, OOM kills, crash loops, and Pods that are deleted or stay terminating.
 
 ``FAULTS`` lists each kind with its parameters and the function that starts it. That function gets the simulated cluster (``target``) and a
 stream of random numbers. It returns a function that ends the fault, or None if there is nothing to undo.
@@ -14,15 +14,17 @@ from kubesim.api.meta import uid_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector
 from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, number, selector, text
+from kubesim.faults.effects import combine_undos
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.models.contract import CrashLoop, PodBehaviour
 from kubesim.kubelet.models.settings import COUNT_MAX
-from kubesim.kubelet.pod_state import RUNNING
+from kubesim.kubelet.pod_state import RUNNING, WAKE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.types import Object
 
 PULL_ERROR = "rpc error: code = NotFound desc = not found"
+STUCK_TERMINATION = "stuck-termination"
 
 
 def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> Undo:
@@ -128,6 +130,39 @@ def _kill_pods(target: Target, parameters: Parameters, stream: Stream) -> None:
         target.delete_pod(worker.namespace, worker.name)
 
 
+def _stuck_termination(target: Target, parameters: Parameters, stream: Stream) -> Undo:
+    """Keep the sandboxes of the selected Pods from stopping. Such a Pod's containers exit when it is deleted, but its object stays."""
+    undos: dict[str, Undo] = {}  # by uid
+
+    def hold(worker: PodWorker) -> None:
+        is_named = parameters["pod"] in (None, worker.name)
+        if is_named and worker.uid not in undos and _is_selected(target.stored("pods", worker.pod), parameters):
+            begin = partial(_set_sandbox_stuck, worker, True)
+            undos[worker.uid] = target.effects.hold(("sandbox", worker.uid), begin, partial(_set_sandbox_stuck, worker, False))
+
+    def on_stop(node: str, uid: str) -> None:
+        if worker := target.kubelets.nodes[node].workers.get(uid):
+            hold(worker)
+
+    def end() -> None:
+        target.kubelets.stop_listeners.remove(on_stop)
+        combine_undos(undos.values())()
+
+    if any(_workers(target)):  # with no Pods yet, the fault is meant for future ones
+        _warn_if_no_match(STUCK_TERMINATION, target, parameters)
+    for worker in _workers(target):
+        if worker.state.terminating:
+            hold(worker)
+    target.kubelets.stop_listeners.append(on_stop)
+    return end
+
+
+def _set_sandbox_stuck(worker: PodWorker, is_stuck: bool) -> None:
+    worker.state.is_sandbox_stuck = is_stuck
+    if not is_stuck and worker.state.terminating and worker.node.alive:
+        worker.handle((WAKE,))
+
+
 # A ``Parameter`` is (name, parser, default), and a ``Kind`` is (name, description, start function, parameters).
 PODS = (Parameter("selector", selector, required=True), Parameter("namespace", text, "default"))
 CONTAINER = Parameter("container", text)
@@ -142,4 +177,5 @@ FAULTS = (
     Kind("oom", "containers are OOM-killed", _oom, (*PODS, CONTAINER)),
     Kind("crash-loop", "containers exit after each start", _crash_loop, (*PODS, CONTAINER, Parameter("after", duration, SECOND), CODE)),
     Kind("kill-pods", "some Pods are deleted", _kill_pods, (*PODS, Parameter("count", number(1, 1_000_000), 1))),
+    Kind(STUCK_TERMINATION, "deleted Pods stay terminating", _stuck_termination, (*PODS, Parameter("pod", text)), draws=False),
 )

@@ -117,6 +117,8 @@ def stop_container(worker: PodContext, call: Call) -> None:
     """Stop a container within its grace period."""
     _, index, attempt, grace_ns = call
     node = worker.node
+    for listener in node.kubelets.stop_listeners:
+        listener(node.name, worker.uid)
     container = worker.state.containers[index]
     start_ns = node.kernel.now_ns
     hook_end_ns = container.history.hook_end_ns if container.history else None

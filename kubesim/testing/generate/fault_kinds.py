@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from hypothesis import strategies as st
 
 from kubesim.faults import api
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.testing.generate.objects import any_of
 from kubesim.testing.search.selection import API_KINDS
 from kubesim.types import Object
@@ -21,6 +22,7 @@ Parameters = st.SearchStrategy[Object]
 SHORT_DURATIONS = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
 LONG_DURATIONS = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
 PRESSURE_DURATIONS = st.integers(11, 400).map("{}s".format)  # a kubelet looks for pressure every 10 s
+STUCK_DURATIONS = any_of("7m", "15m", "90s")  # may outlast the time for which an operator waits for a Pod to stop
 LATENCIES = ("3s", "300ms", "20ms")
 
 
@@ -30,6 +32,7 @@ class Targets:
 
     programs: Names = ()  # the user's
     components: Names = ()  # the built-in ones
+    lease_seconds: int = 0  # how long the longest of the programs' Leases lasts; 0 if they have none
     nodes: Names = ()
     pod_labels: tuple[tuple[str, str], ...] = ()  # a namespace, and "key=value"
     pools: Names = ()  # of a node autoscaler
@@ -68,11 +71,12 @@ TWO_MEMBERS = Need("several members of etcd: control_planes = 3, or a quorum's m
 
 
 class Row(NamedTuple):
-    """How to draw one kind of fault. A quorum ignores ``durations``; see ``quorum_faults.py``."""
+    """How to draw one kind of fault. A quorum ignores ``durations`` and ``is_favoured``; see ``quorum_faults.py``."""
 
     need: Need
     parameters: Callable[[Targets], Parameters]
     durations: st.SearchStrategy[str] = SHORT_DURATIONS
+    is_favoured: Callable[[Targets], object] = lambda targets: False  # it is drawn more often, since no other kind finds its bugs
 
 
 def _fields(**values: st.SearchStrategy[Any]) -> Parameters:
@@ -104,6 +108,14 @@ def _component(draw: st.DrawFn, targets: Targets, names: Names) -> Object:
 
 def _process(targets: Targets) -> Parameters:
     return _component(targets, targets.programs + targets.components)
+
+
+def _pause(targets: Targets) -> Parameters:
+    """If the programs have a Lease, most pauses hold one of them up until a rival has had the time to take that over."""
+    if not targets.lease_seconds:
+        return _process(targets)
+    long_pause = _fields(component=any_of(*targets.programs), duration=st.just(f"{3 * targets.lease_seconds}s"))
+    return any_of(long_pause, long_pause, _process(targets)).flatmap(lambda parameters: parameters)
 
 
 def _stale_restart(targets: Targets) -> Parameters:
@@ -213,7 +225,7 @@ _long_row = partial(Row, durations=LONG_DURATIONS)
 # A failure shrinks towards the first rows.
 ROWS: dict[str, Row] = {
     "crash": Row(NOTHING, _process),
-    "pause": Row(NOTHING, _process),
+    "pause": Row(NOTHING, _pause, is_favoured=lambda targets: targets.lease_seconds),
     "lose-quorum": Row(NOTHING, _lost_quorum),
     **{kind: Row(PROGRAM, _api_fault) for kind in API_KINDS},
     "fail-host": Row(HOST, _failed_host),
@@ -233,6 +245,7 @@ ROWS: dict[str, Row] = {
     "crash-loop": _long_row(POD, _pods),
     "oom": _long_row(POD, _pods),
     "kill-pods": _long_row(POD, partial(_pods, count=st.integers(1, 3))),
+    STUCK_TERMINATION: Row(POD, _pods, STUCK_DURATIONS, is_favoured=lambda targets: targets.programs),
     api.CONFLICT: Row(PROGRAM, _conflict),
     api.STALE: Row(PROGRAM, _stale_read),
     **{kind: Row(PROGRAM, _api_fault) for kind in api.KINDS if kind not in (*API_KINDS, api.CONFLICT, api.STALE)},

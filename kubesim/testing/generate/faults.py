@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.programs.progress import LEASES
 from kubesim.faults.contract import CONTROL_PLANE
 from kubesim.faults.hosts import Host
 from kubesim.testing.generate.fault_kinds import DEFAULT_KINDS, ROWS, Names, Targets
@@ -13,6 +14,9 @@ from kubesim.testing.generate.objects import any_of
 from kubesim.types import Object
 
 HOST_LATENCIES = ("80ms",)
+FAVOURED_SHARE = 1 / 4  # of the number of kinds, the further chances that a favoured kind gets
+DEFAULT_LEASE_SECONDS = 15  # that of client-go's leader election
+BUILT_IN_LEASES = ("kube-scheduler", "kube-controller-manager", "apiserver-")
 
 
 def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
@@ -23,7 +27,9 @@ def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchS
     targets = targets_of(cluster)
     wanted = DEFAULT_KINDS if kinds is None else [kind for kind in ROWS if kind in kinds]
     possible = tuple(kind for kind in wanted if ROWS[kind].need.is_met(targets))
-    return _faults(targets, possible) if possible else st.nothing()
+    favoured = tuple(kind for kind in possible if ROWS[kind].is_favoured(targets))
+    weighted = possible + favoured * int(len(possible) * FAVOURED_SHARE)
+    return _faults(targets, weighted) if possible else st.nothing()
 
 
 @st.composite
@@ -48,6 +54,7 @@ def targets_of(cluster: Cluster) -> Targets:
     return Targets(
         programs=tuple(cluster.supervisor.controllers),
         components=components,
+        lease_seconds=_lease_seconds(cluster) if cluster.supervisor.controllers else 0,
         nodes=nodes,
         pod_labels=_pod_labels(cluster),
         pools=tuple(dict.fromkeys(pools)),
@@ -58,6 +65,13 @@ def targets_of(cluster: Cluster) -> Targets:
         host_latencies=HOST_LATENCIES,
         quorum_seed_count=10,
     )
+
+
+def _lease_seconds(cluster: Cluster) -> int:
+    """Return how long the longest Lease lasts, apart from those of nodes and of the control plane; 0 if there is no other."""
+    leases = (each for each in cluster.objects(LEASES) if meta.namespace_of(each) != "kube-node-lease")
+    specs = (each.get("spec") or {} for each in leases if not meta.name_of(each).startswith(BUILT_IN_LEASES))
+    return max((each.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS for each in specs), default=0)
 
 
 def _pod_labels(cluster: Cluster) -> tuple[tuple[str, str], ...]:

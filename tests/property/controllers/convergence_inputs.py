@@ -10,7 +10,7 @@ SEEDS = st.integers(0, 2**32)
 FAULT_KINDS = (
     "crash", "pause", "lose-quorum", "partition", "fail-node", "shutdown-node", "flap-node", "lose-lease", "disk-pressure",
     "memory-pressure", "slow-disk", "image-pull-error", "crash-loop", "oom", "kill-pods", "cordon-node", "drain-node", "slow-link",
-    "random-failures",
+    "random-failures", "stuck-termination",
 )  # fmt: skip
 # The themes with more or fewer branches than most.
 LIFECYCLE_COUNTS = {

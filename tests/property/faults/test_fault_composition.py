@@ -36,7 +36,7 @@ def of_nodes(rng):
         "random-failures": {"node": "node-4", "mtbf": "10s", "mttr": "10s", "of": rng.choice([*POWER, "partition"])},
         "slow-link": {"from": "node-1", "to": "node-2", "latency": rng.randint(1, 9)},
         "image-pull-error": {"image": "*"},
-        **{kind: {"selector": "app=web"} for kind in ("crash-loop", "oom", "kill-pods")},
+        **{kind: {"selector": "app=web"} for kind in ("crash-loop", "oom", "kill-pods", "stuck-termination")},
         "stock-out": {},
         "spot-interruption": {},
     }
