@@ -16,8 +16,7 @@ from collections.abc import Container, Iterable, Iterator
 
 from kubesim._base.spelling import spell_option
 from kubesim.api import meta
-from kubesim.testing.exploration.edits.samples import defined_resources
-from kubesim.testing.exploration.state import State
+from kubesim.testing.exploration.state import State, defined_resources
 from kubesim.testing.exploration.trace import Write
 
 

@@ -12,10 +12,11 @@ pattern.
 """
 
 from collections.abc import Iterator, Mapping
-from itertools import pairwise, product
+from itertools import groupby, pairwise, product
 
 from kubesim.api import meta
 from kubesim.faults import api
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.hosting.contract import Capability, Program
 from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration import frameworks
@@ -26,6 +27,8 @@ from kubesim.testing.search.plan import Injection, Plan
 WritesByStep = dict[int, list[Write]]
 SHORT_FAULT_SECONDS = 2
 LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default grace period
+STUCK_SECONDS = 15 * 60  # outlasts the usual timeouts of an operator, and fits into the time that a run with faults gets to recover
+STUCK_PODS_MAX = 3  # in each step
 
 
 def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
@@ -38,6 +41,8 @@ def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
     for name, controller in controllers.items():
         plans += _plans_across_steps(trace, name, controller)
     plans += _plans_with_lost_lease(trace, controllers)
+    if not trace.fault_count:
+        plans += _plans_with_stuck_pod(trace)
     return list(dict.fromkeys(plans))
 
 
@@ -80,6 +85,23 @@ def _plans_with_lost_lease(trace: Trace, controllers: Mapping[str, Program]) -> 
         is_lone_process = len(controllers) == 1 and Capability.OS_PROCESS in controllers[renewal.user].capabilities
         if not trace.fault_count and not is_lone_process:
             yield (renewal._replace(seconds=LONG_FAULT_SECONDS),)
+
+
+def _plans_with_stuck_pod(trace: Trace) -> Iterator[Plan]:
+    """Yield plans in which a Pod stays terminating that a controller has stopped, by deleting it or by changing its workload."""
+    changes = [each for each in trace.controller_writes if _may_stop_pods(each)]
+    for step, stops in groupby(trace.stopped_pods, key=lambda each: each.step):
+        plans = []
+        for index, stop in enumerate(stops):
+            if causes := [each for each in changes if each.step == step and each.revision <= stop.revision]:
+                plans.append((Injection(STUCK_TERMINATION, causes[-1].user, "", "pods", step, STUCK_SECONDS, child=index),))
+        yield from plans[:STUCK_PODS_MAX]
+
+
+def _may_stop_pods(write: Write) -> bool:
+    if write.resource == "pods":
+        return meta.is_terminating(write.obj)
+    return write.resource.endswith(".apps") and write.verb != "create" and not write.verb.endswith("status")
 
 
 def _plans_at_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:

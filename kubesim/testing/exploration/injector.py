@@ -4,7 +4,8 @@ There are two ways to place a fault:
 
 - At a request or a watch event. The fault is handed to the cluster's interceptor of API faults, which lets ``after`` matching requests pass
   and then fails the next one.
-- At a step. A crash or a pause is started here when step number ``after`` begins, and a restart when that step ends.
+- At a step. A crash or a pause is started here when step number ``after`` begins, and a restart when that step ends. A stuck
+  termination begins when its Pod is deleted in that step.
 
 A crash or a pause with ``through`` is a *suspension*. ``_suspend_controller`` starts it, and sets ``missed_steps``. ``around_step`` ends it
 when the step ``missed_steps.stop`` begins. If the scenario ends before that, the run calls ``resume_controller`` itself.
@@ -15,10 +16,12 @@ An early change also sets ``missed_steps``. It shortens those steps, and leaves 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster
 from kubesim.faults.api import INTERNAL, UNAVAILABLE, Fault
 from kubesim.faults.contract import Undo
 from kubesim.faults.interceptor import CATCH_UP_NS, RequestInfo
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.hosting.contract import Capability
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MILLISECOND, SECOND
@@ -158,6 +161,20 @@ class Injector:
                     self.is_watch_stalled = True
                 else:
                     self._suspend_controller(each)
+
+    def on_write(self, revision: int) -> None:
+        """Observe a write that the trace has recorded. If it stops the Pod that the plan is to keep terminating, begin that fault."""
+        stops = self._trace.stopped_pods
+        if not stops or stops[-1].revision != revision:
+            return
+        pod = stops[-1].obj
+        step = self._trace.step
+        earlier_count = sum(each.step == step for each in stops) - 1
+        for fault in self.plan:
+            if (fault.kind, fault.after, fault.child) == (STUCK_TERMINATION, step, earlier_count):
+                self._trace.on_fault(f"{fault.kind} of Pod {meta.key_of(pod)}")
+                selection = {"selector": "", "namespace": meta.namespace_of(pod), "pod": meta.name_of(pod)}
+                self._cluster.faults.start({"fault": fault.kind, "duration": fault.seconds, **selection})
 
     def _suspend_controller(self, fault: Injection) -> None:
         """Crash or pause the controller until ``fault.through`` steps have finished."""

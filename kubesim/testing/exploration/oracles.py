@@ -16,9 +16,8 @@ from functools import partial
 from kubesim.api import meta
 from kubesim.cluster.cluster import USER
 from kubesim.kubelet.facts import required_config_refs
-from kubesim.testing.exploration.edits.samples import defined_resources
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.state import State
+from kubesim.testing.exploration.state import State, defined_resources
 from kubesim.testing.exploration.symptoms import object_of
 from kubesim.testing.exploration.trace import Trace, Write, display_name
 from kubesim.testing.search.report import Finding

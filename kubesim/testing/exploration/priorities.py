@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Hashable, Sequence
 
 from kubesim.faults import api
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.testing.exploration.points import FaultPoint
 from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.plan import EARLY_CHANGE, ENDING_KINDS, Injection, Plan, first_of_each_form
@@ -60,9 +61,9 @@ def _with_each_form_early(plans: list[Plan]) -> list[Plan]:
 
 
 def _topic(fault: Injection, trace: Trace) -> Hashable:
-    """Return what several errors or early changes have in common, of which only the first is ``LIKELY``. None for other faults."""
-    if fault.kind == EARLY_CHANGE:  # the first of a step is in its longest pause
-        return fault.after
+    """Return what errors, early changes or stuck Pods have in common, of which only the first is ``LIKELY``. None for other faults."""
+    if fault.kind in (EARLY_CHANGE, STUCK_TERMINATION):  # the first of a step is in its longest pause, or has the most Pods after it
+        return fault.kind, fault.after
     point = trace.point_of(fault)
     if fault.kind == api.INTERNAL and point is not None:  # the same code handles the error of this write in any step
         return fault.user, trace.effects.get(point.number)
@@ -88,7 +89,7 @@ def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, s
         return (LIKELY if is_distinct else PLAUSIBLE), family
     if fault.is_by_other_actor:
         return (UNLIKELY if fault.seconds or fault.kind in ENDING_KINDS else PLAUSIBLE), f"other actor's {family}"
-    if fault.kind == EARLY_CHANGE:
+    if fault.kind in (EARLY_CHANGE, STUCK_TERMINATION):
         return PLAUSIBLE, family
     if point is not None and fault.kind == api.CRASH_AFTER and fault.through == point.step + 1:
         return (LIKELY if fault.verb in ("create", "delete") else PLAUSIBLE), DOWNTIME

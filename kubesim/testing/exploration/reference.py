@@ -10,6 +10,7 @@ a password that was generated twice. A program is *exclusive* if only one copy o
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
+from typing import Any
 
 from kubesim.api import meta
 from kubesim.testing.exploration.commands import ExpectedCommands
@@ -156,11 +157,11 @@ class Reference:
         kill_exclusive_programs(run)
         return self.lasting_differences(state, Mode.FAULT, run)
 
-    def lasting_differences(self, state: State, mode: Mode = Mode.PLAIN, run: Run | None = None) -> list[Difference]:
+    def lasting_differences(self, state: State, mode: Mode = Mode.PLAIN, run: Run | None = None, **facts: Any) -> list[Difference]:
         """Return ``differences`` for a state that has had its extra hour. It may be the usual one as that was, or as it is by then."""
-        if any(not compare(each, state, mode, self, run=run) for each in self._usual_states(state)):
+        if any(not compare(each, state, mode, self, run=run, **facts) for each in self._usual_states(state)):
             return []
-        return compare(self.state_an_hour_later, state, mode, self, run=run)
+        return compare(self.state_an_hour_later, state, mode, self, run=run, **facts)
 
     def find_replaced_value(self, run: Run) -> Finding | None:
         """Find a generated value that the run has replaced. Call it last, since it may make runs and so kills the run's programs."""

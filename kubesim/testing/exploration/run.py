@@ -4,7 +4,8 @@
 which the cluster converges.
 
 A fault can keep a controller down while the scenario goes on. An assertion of the scenario may then fail although the controller has no
-bug. Such a failure is recorded as the ``excused_failure``, and not as the run's ``finding``.
+bug. Such a failure is recorded as the ``excused_failure``, and not as the run's ``finding``. There is no such excuse once the controller
+has itself reported that it is ready (``readiness.py``).
 """
 
 import traceback
@@ -28,7 +29,7 @@ from kubesim.hosting.threads import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
 from kubesim.testing import convergence
-from kubesim.testing.exploration import causes, symptoms, timeline
+from kubesim.testing.exploration import causes, readiness, symptoms, timeline
 from kubesim.testing.exploration.explored_cluster import RECOVERY_NS, ExploredCluster
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.health import HealthCheck
@@ -392,6 +393,8 @@ class Run:
         is_from_controller = error is self._supervisor.last_failure  # no fault excuses that
         if is_from_controller or not self._has_checked_too_early():
             self.finding = self.finding or finding
+        elif self._has_awaited_readiness():
+            self.finding = self.finding or finding._replace(summary=f"{finding.summary}\n{readiness.HINT}")
         elif self.excused_failure is None:
             self.excused_failure = finding
             self.excused_step = self.trace.step
@@ -400,6 +403,13 @@ class Run:
         """Whether a check of the scenario may fail now only because the controller has not recovered from a fault."""
         lacked_time = self.scenario_ran_ahead and not self.setup.converges_after_each_step
         return lacked_time or self.injector.is_work_cut_off or self.has_checked_in_downtime
+
+    def _has_awaited_readiness(self) -> bool:
+        """Whether the last step has waited for a condition, and the controllers had then reported all their work as done."""
+        has_missed_steps = self.injector.missed_steps.stop > 0 or self.has_checked_in_downtime
+        if has_missed_steps or self.excused_failure is not None or self.trace.step - 1 not in self.trace.condition_steps:
+            return False
+        return readiness.is_reported(self.state(), self.plan)
 
     def _convergence_finding(self, error: NotConverged) -> Finding:
         """Return the finding for a cluster that does not converge.
@@ -428,6 +438,8 @@ class Run:
         if request.resource in NOISY_RESOURCES or self.finding is not None:
             return
         self.trace.on_write(request, obj, revision)
+        if self.plan:
+            self.injector.on_write(revision)
         if self.trace.burst_count > self.setup.max_writes:
             self._fail(self._hot_loop_finding(request.user, display_name(obj)))
         # The label with which ``concurrent-write`` causes a conflict is removed again at once.

@@ -19,6 +19,7 @@ from typing import Any
 
 from kubesim.drive.deadline import TimeIsUp
 from kubesim.faults.api import INTERNAL, LOST_ANSWER, READS, WRITES
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import causes, fault_free, frameworks, oracles, priorities, programs, script, symptoms
 from kubesim.testing.exploration.actors import children, endings, marks
@@ -40,12 +41,13 @@ from kubesim.testing.exploration.side_runs import CERTAIN_FAILURES, side_uncheck
 from kubesim.testing.exploration.step_states import StepStates
 from kubesim.testing.exploration.undone_work import Undoing
 from kubesim.testing.search.contract import Evidence, Subject
-from kubesim.testing.search.difference import Difference, shared
+from kubesim.testing.search.difference import Difference, beyond, shared
 from kubesim.testing.search.errors import ended_threads, set_aside
 from kubesim.testing.search.plan import EXTENSIONS_PER_RUN, FAULTS_MAX, Plan, encode
 from kubesim.testing.search.report import MISSING_WATCH, Coverage, Finding, Violation
 from kubesim.testing.search.trial import outcome_of
 
+SKIPPED_EDIT = "edit"  # the name of the warning
 RAN_AHEAD_REASON = "The controller was still recovering from a fault, or had missed what the scenario relies on."
 
 
@@ -182,6 +184,8 @@ class RunChecker(Subject):
             run.play(self._finish_scenario)
             if self._shows_bug_of_kopf(run):  # the other checks would take up to ten runs, and give the same warning
                 return _evidence_against_kopf(run)
+            if run.finding is not None and self._has_awaited_record(run):
+                return Evidence(doubts=[set_aside(run.finding, RAN_AHEAD_REASON)])
             finding = run.finding or self._check_end_state(self.reference, run) or self._check_health(run) or self._check_history(run)
             violation = _violation_with_hints(self.reference, run, finding)
             controllers = run.controllers  # a closed cluster has none
@@ -199,12 +203,14 @@ class RunChecker(Subject):
         return Evidence(violation, warnings=[*warnings, *run.health.dropped_events.values()])
 
     def _pass_after_downtime(self, run: Run) -> Evidence | None:
-        """Repeat a run whose fault has taken the controller down in a mere wait, and prolong that wait. Return the evidence of a pass.
+        """Repeat a run whose fault has taken the controller down in a mere wait, or has held up a Pod, and prolong that wait.
 
-        No controller can satisfy an assertion that follows a wait shorter than its downtime, so that failure leaves no doubt.
+        No controller can satisfy an assertion that follows a wait shorter than such a fault, so that failure leaves no doubt. Returns the
+        evidence of a pass.
         """
         waits = self.trace.waiting_steps
         steps = frozenset(each.after for each in run.plan if each.kind in ("crash", "restart") and each.after in waits)
+        steps |= {each.after for each in run.plan if each.kind == STUCK_TERMINATION}
         if not steps or run.setup.converging_steps:
             return None
         evidence = self.check(Run(replace(self.setup, converging_steps=steps), run.plan))
@@ -236,7 +242,9 @@ class RunChecker(Subject):
             run.step_states = {step: state for step, state in run.step_states.items() if step < run.excused_step}
         # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real. That proves nothing if the
         # scenario has looked for the controller's work while a fault kept it down, or if the waits alone make it fail.
-        if not run.has_checked_in_downtime and self._passes_with_convergence:
+        # Nor can more time bring back the record of an edit, which the scenario may have asserted.
+        lacks_record = any(each.oracle == SKIPPED_EDIT for each in run.warnings)
+        if not run.has_checked_in_downtime and not lacks_record and self._passes_with_convergence:
             return self._run_with_convergence(run.plan) or violation
         return violation
 
@@ -300,6 +308,7 @@ class RunChecker(Subject):
         if not reference.is_comparable(run):
             return None
         differences = reference.differences(run)  # this may run an extra hour, in which the run can fail
+        differences = self._without_records(differences, reference, run)
         if run.finding is not None or not differences:
             return run.finding or oracles.find_recreated(reference.state, run.state())
         # An object that is stuck terminating only under faults says more about the bug than the differences do.
@@ -307,6 +316,46 @@ class RunChecker(Subject):
         if stuck is not None and not any(oracles.find_stuck(reference.state)):
             return stuck._replace(differences=differences)
         return self._finding_of_differences(differences, reference, run)
+
+    def _without_records(self, differences: list[Difference], reference: Reference, run: Run) -> list[Difference]:
+        """Leave out the records of an edit that the controller may not have seen as one, and warn of them."""
+        if not differences or not self._has_early_edit(run):
+            return differences
+        remaining = reference.lasting_differences(run.state(), Mode.FAULT, run, **self._record_facts)
+        if lacking := beyond(differences, remaining):
+            summary = f"the record of an edit depends on whether the controller has seen the spec before it ({lacking[0].one_line()})"
+            run.warnings.append(Finding(SKIPPED_EDIT, summary, symptom=symptoms.symptom_of(lacking, self.trace.written_kinds)))
+        return remaining
+
+    def _has_awaited_record(self, run: Run) -> bool:
+        """Whether a ``run_until`` has timed out in a state that lacks nothing but the record of an edit."""
+        step = run.trace.step - 1
+        expected = self.fault_free.step_states.get(step)
+        has_timed_out = run.finding is not None and run.finding.oracle == "convergence" and step in run.trace.condition_steps
+        if not has_timed_out or expected is None or not self._has_early_edit(run):
+            return False
+        kill_exclusive_programs(run)  # ``_record_facts`` makes further runs
+        differences = partial(compare, expected, run.state(), Mode.FAULT, self.reference, run=run)
+        return bool(differences()) and not differences(**self._record_facts)
+
+    @cached_property
+    def _record_facts(self) -> dict[str, Any]:
+        """The facts of a ``Comparison`` for the exemption "skipped-edit"."""
+        results = [each for each in self._own_edit_results if each.records]
+        new_states = [each.states[0] for each in results]
+        usual_jobs = {state.name_of(obj) for state in new_states for obj in (*state.objects["jobs.batch"], *state.objects["pods"])}
+        return {"records": [record for each in results for record in each.records], "usual_jobs": usual_jobs}
+
+    def _has_early_edit(self, run: Run) -> bool:
+        """Whether the scenario has edited an object while the controller was down, or had not caught up with the step before."""
+        if not run.scenario_ran_ahead:
+            return False
+        for step in {each.step - 1 for each in run.trace.scenario_writes if each.verb in ("patch", "update") and each.previous}:
+            expected = self.fault_free.step_states.get(step)
+            found = run.step_states.get(step)
+            if step in run.injector.missed_steps or (expected and found and compare(expected, found, Mode.PLAIN, self.reference)):
+                return True
+        return False
 
     def _finding_of_differences(self, differences: list[Difference], reference: Reference, run: Run) -> Finding:
         """Decide which of the two runs is wrong, and return the finding.

@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 from kubesim.api import meta
+from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.normalizer import ANY_ENTRY, EntryPattern, NamePattern, NormalizedField, Normalizer
 from kubesim.testing.exploration.trace import Trace, display_name
@@ -165,6 +166,11 @@ class State:
                 if changes or len(expected) != len(found):
                     result.append(Difference(name, [each.obj for each in expected], [each.obj for each in found], changes))
         return result
+
+
+def defined_resources(state: State) -> set[str]:
+    """Return the names of the resources that have a CRD. A Behavior only stands in for an image, so it is left out."""
+    return {meta.name_of(each) for each in state.objects[CRD_RESOURCE]} - {BEHAVIORS}
 
 
 def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_NormalizedObject], mask: Mask) -> list[FieldChange]:

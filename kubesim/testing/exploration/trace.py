@@ -137,6 +137,7 @@ class Trace:
         self.revisions: list[int] = []
         self.creations: dict[str, Write] = {}
         self.deletions: dict[str, Write] = {}
+        self.stopped_pods: list[Write] = []  # the writes with which a running Pod has begun to terminate, other than the scenario's
         self.scheduled: dict[str, str] = {}  # by uid, the node of each Pod that the scheduler has bound
         self.burst_count = 0  # the controllers' writes since they last went a second without a write request
         self.unresolved = UnresolvedOwners(self._controllers)
@@ -332,7 +333,9 @@ class Trace:
             self.lines.append((write.time_ns, text))
 
     def _note_lifecycle(self, write: Write) -> None:
-        """Note if a write creates or deletes an object, or binds a Pod to a node."""
+        """Note if a write creates or deletes an object, or stops a Pod or binds it to a node."""
+        if write.resource == "pods" and write.user != USER and _begins_termination(write):
+            self.stopped_pods.append(write)
         is_apply = write.request.options.get("patchType") == "apply"  # a server-side apply of an unknown object creates it
         if write.verb == "create" or (is_apply and write.uid not in self.creations):
             self.creations[write.uid] = write
@@ -340,6 +343,13 @@ class Trace:
             self.deletions.setdefault(write.uid, write)
         elif write.verb == "create binding" and write.user not in self._controllers:
             self.scheduled[write.uid] = write.obj["spec"]["nodeName"]
+
+
+def _begins_termination(write: Write) -> bool:
+    """Whether a write gives a running Pod its grace period."""
+    was_terminating = write.previous is not None and meta.is_terminating(write.previous)
+    has_grace = bool(write.obj["metadata"].get("deletionGracePeriodSeconds"))
+    return has_grace and not was_terminating and meta.phase_of(write.obj) == "Running"
 
 
 def _target(request: RequestInfo) -> tuple[str, str, str]:

@@ -11,6 +11,7 @@ import re
 from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
 
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.faults.registry import all_kinds
 
 REPLAY_FORMAT_VERSION = "v1"
@@ -35,7 +36,7 @@ HISTORY = "history"  # the name of all histories in ``edits=``, and of their che
 DELETION = "deletion"  # the name of a ``DELETE_SAMPLE`` in ``edits=`` and in the report
 EARLY_CHANGE = "early-change"  # the scenario stops waiting, and makes its next change
 DELETE_PARENT, CONCURRENT_DELETE, GRACEFUL_RESTART = ENDING_KINDS = ("delete-parent", "concurrent-delete", "graceful-restart")
-STEP_KINDS = ("crash", "pause", "restart", "stale-restart", EARLY_CHANGE, *CHILD_KINDS, DELETE_PARENT, GRACEFUL_RESTART)
+STEP_KINDS = ("crash", "pause", "restart", "stale-restart", EARLY_CHANGE, *CHILD_KINDS, DELETE_PARENT, GRACEFUL_RESTART, STUCK_TERMINATION)
 LASTING = 1  # the variant of ``concurrent-write`` whose label, finalizer and taint stay
 EARLY = 2  # the variant of ``EDIT_CHILD`` that follows the child's creation at once
 ORPHAN, FOREGROUND = 3, 4  # the variants of ``DELETE_PARENT``
@@ -60,7 +61,8 @@ class Injection(NamedTuple):
         seconds: How long the controller is down, or its watch events are delayed.
         lag: How many revisions the apiserver is behind when the controller restarts.
         through: If not 0, the fault lasts until this many steps have finished.
-        child: For ``CHILD_KINDS``, how many children of this resource the controller has created before the one that is hit.
+        child: For ``CHILD_KINDS``, how many children of this resource the controller has created before the one that is hit. For a
+            stuck termination, how many Pods have begun to stop before it in that step.
         wait_ms: For ``EARLY_CHANGE``, how long the step lasts.
         variant: ``LASTING``, ``EARLY``, ``ORPHAN``, ``FOREGROUND`` or 0.
     """
@@ -105,6 +107,8 @@ class Injection(NamedTuple):
             return f"{self.resource or DELETION} of {self.user}"
         if self.kind == EARLY_CHANGE:
             return f"{self.kind}: the change of step {self.through + 1} comes {self.wait_ms / 1000:g}s into step {self.after + 1}"
+        if self.kind == STUCK_TERMINATION:
+            return f"{self.kind}: Pod {self.child + 1} of those that are deleted in step {self.after + 1} stays for {self.seconds}s"
         what = "event" if self.verb == "watch" else self.verb
         place = f"step {self.after + 1}" if self.is_at_step else f"{what} {self.after + 1} of {self.resource}"
         duration = f", {'down ' if self.kind == DELETE_CHILD else ''}for {self.seconds}s" if self.seconds else ""

@@ -15,7 +15,7 @@ from kubesim.testing.exploration.exemptions.table import Mode, compare
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.state import State
 from kubesim.testing.health import EXPANSION_HINT
-from kubesim.testing.search.difference import Difference, shared
+from kubesim.testing.search.difference import Difference, beyond, shared
 from kubesim.testing.search.report import Finding, ReportData
 
 # The outcomes of an edit.
@@ -54,6 +54,7 @@ class EditResult(NamedTuple):
         crash: A warning, if it was skipped because the operator crashes on the new value.
         finding: The bug to report: a failure of the operator, or the differences that ``most_telling`` counts as bugs.
         differences: All that differs from the new cluster, even if it is no finding.
+        records: The ``differences`` that the edit itself has caused, and that are no bugs, such as ``status.upgradedFrom``.
         states: The state of the new cluster, and the state after the edit.
         swallowed_errors: Warnings of the errors after which the operator has carried on.
         wrong_owners: The findings of children with a wrong ownerReference.
@@ -70,6 +71,7 @@ class EditResult(NamedTuple):
     crash: Finding | None = None
     finding: Finding | None = None
     differences: Sequence[Difference] = ()
+    records: Sequence[Difference] = ()
     states: tuple[State, ...] = ()
     swallowed_errors: Sequence[Finding] = ()
     wrong_owners: Sequence[Finding] = ()
@@ -120,7 +122,10 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     # Each candidate for the report has at most one finding. So a result with both a failure and wrong objects gives two candidates.
     candidates = []
     for result in results:
-        bugs = _bugs_in(result, clusters, are_jobs_the_work)
+        bugs = _bugs_in(result, clusters, effects, are_jobs_the_work)
+        if result is results[0] and (harmless := beyond(result.differences, bugs)):
+            changes = compare(before.reference.state, result.states[1], Mode.PLAIN, before.reference)
+            result = result._replace(records=shared(harmless, changes))
         if result.finding is not None:  # a failure takes precedence over the differences, which it may have caused
             candidates.append(result._replace(differences=()))
         if bugs:
@@ -137,7 +142,7 @@ def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds:
     return best._replace(outcome=WITHOUT_EFFECT)
 
 
-def _bugs_in(result: EditResult, clusters: NewClusters, are_jobs_the_work: bool) -> list[Difference]:
+def _bugs_in(result: EditResult, clusters: NewClusters, effects: list[Difference], are_jobs_the_work: bool) -> list[Difference]:
     """Return those differences of a result that are not exempt."""
     if not result.differences:
         return []
@@ -150,6 +155,7 @@ def _bugs_in(result: EditResult, clusters: NewClusters, are_jobs_the_work: bool)
         subject=result.edit.sample.display_name,
         remaining=result.differences,
         keeps_jobs=not are_jobs_the_work,
+        effects=effects,
         new_body=result.edit.after,
         new_variations=clusters.after.reference,
     )

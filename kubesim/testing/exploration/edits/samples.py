@@ -6,7 +6,7 @@ from kubesim.api import meta
 from kubesim.api.field_paths import flatten
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.testing.exploration.run import Run
-from kubesim.testing.exploration.state import CRD_RESOURCE, State
+from kubesim.testing.exploration.state import defined_resources
 from kubesim.testing.exploration.trace import Write, display_name
 from kubesim.types import Object
 from kubesim.workload.manifests import Item
@@ -109,11 +109,6 @@ class Samples:
         self.own_edits = [edit for sample in self.custom for edit in _edits_of(sample, writes)][:OWN_EDITS_MAX]
 
 
-def defined_resources(state: State) -> set[str]:
-    """Return the names of the resources that have a CRD. A Behavior only stands in for an image, so it is left out."""
-    return {meta.name_of(each) for each in state.objects[CRD_RESOURCE]} - {BEHAVIORS}
-
-
 def body_of(obj: Object) -> Object:
     """Return the part of an object that an edit may change."""
     return {key: value for key, value in obj.items() if key not in NOT_BODY}
@@ -132,11 +127,11 @@ def _inputs_of(creations: list[Write], items: list[Item]) -> list[Input]:
 
 
 def _edits_of(sample: Input, writes: list[Write]) -> list[Edit]:
-    """Return an edit for each patch with which the scenario has changed a sample's body."""
+    """Return an edit for each write with which the scenario has changed a sample's body."""
     edits = []
     before = body_of(sample.creation.obj)
     for write in writes:
-        if write.uid == sample.creation.uid and write.verb == "patch":
+        if write.uid == sample.creation.uid and write.verb in ("patch", "update"):
             after = body_of(write.obj)
             # These are the (path, value) pairs that only one of the two bodies has. The edit is named after the first of their paths.
             if changed := {*flatten(before)} ^ {*flatten(after)}:

@@ -25,10 +25,13 @@ class Comparison(NamedTuple):
     mask: Mask = NO_MASK  # the fields whose values are not compared at all, since they are known to be generated
     subject: str = ""  # "subject": the name of the object that ``explore`` itself has edited or deleted
     run: Run | None = None  # the rows that are only for FAULT: the run with faults, whose state is ``found``
+    records: Sequence[Difference] = ()  # "skipped-edit": what the scenario's edits leave as their record, compared with a new cluster
+    usual_jobs: Container[str] = ()  # "skipped-edit": the names of the Jobs, and of their Pods, that a new cluster has too
     child_name: str = ""  # the rows for ACTOR: the name of the child that the actor has deleted
     first_child: Object | None = None  # "repair-trace": that child as it was first created
     remaining: Sequence[Difference] | None = None  # "late-update": what still differs after the wait for timers
     keeps_jobs: bool = False  # "old-job": whether the operator's Jobs only set something up, and so may stay as they are
+    effects: Sequence[Difference] | None = None  # "edit-count", "upgrade-job": how the new clusters for the old and the new body differ
     new_body: Object | None = None  # "newly-generated": the sample's body after the edit
     new_variations: Variations | None = None  # "newly-generated": those of the new cluster, in which the sample has that body
     kept: Container[str] = ()  # "no-leak": the names of the objects that may outlive the deleted sample

@@ -5,7 +5,7 @@ import re
 from kubesim.api import meta, quantity
 from kubesim.testing.exploration.exemptions.comparison import Comparison
 from kubesim.testing.exploration.normalizer import as_literals, path_matches
-from kubesim.testing.search.difference import Difference, FieldChange, only_where, shared
+from kubesim.testing.search.difference import OBJECT_COUNT, Difference, FieldChange, only_where, shared
 from kubesim.types import Object
 
 KEPT_KINDS = ("PersistentVolumeClaim", "PersistentVolume", "ControllerRevision")
@@ -43,6 +43,33 @@ def is_extra_label(_: Difference, change: FieldChange, __: Comparison) -> bool:
 def is_old_job(difference: Difference) -> bool:
     """Whether the fields of a Job differ."""
     return difference.kind == "Job" and bool(difference.fields)
+
+
+def is_count_of_edits(difference: Difference, change: FieldChange, comparison: Comparison) -> bool:
+    """Whether a label or an annotation is a higher number than in a new cluster, where it is the same with both bodies."""
+    values = [str(each) for each in (*change.expected, *change.found)]
+    if not _LABEL.search(change.path) or len(values) != 2 or not all(each.isdecimal() for each in values):
+        return False
+    expected, found = map(int, values)
+    return found > expected and _is_unaffected(difference, change.path, comparison)
+
+
+def is_job_of_edit(difference: Difference, comparison: Comparison) -> bool:
+    """Whether there are extra Jobs, or Pods of them, that a new cluster has with neither body."""
+    if difference.missing_count >= 0 or not is_of_jobs(difference):
+        return False
+    return (comparison.keeps_jobs or not difference.expected) and _is_unaffected(difference, OBJECT_COUNT, comparison)
+
+
+def is_of_jobs(difference: Difference) -> bool:
+    """Whether the objects are Jobs, or Pods of Jobs."""
+    owners = (meta.controller_of(each) or {} for each in (*difference.expected, *difference.found))
+    return difference.kind == "Job" or (difference.kind == "Pod" and all(each.get("kind") == "Job" for each in owners))
+
+
+def _is_unaffected(difference: Difference, path: str, comparison: Comparison) -> bool:
+    effects = comparison.effects
+    return effects is not None and not any(each.name == difference.name and path in each.paths for each in effects)
 
 
 def is_readiness(change: FieldChange) -> bool:

@@ -4,14 +4,16 @@ For example, the scenario creates an object and deletes it again. The controller
 it, and leaves no record of it on another object. ``reference`` is the ``Trace`` of the run without faults.
 """
 
+import re
 from collections.abc import Iterator
 
 from kubesim.api import meta
 from kubesim.api.field_paths import flatten
 from kubesim.testing.exploration.exemptions.comparison import Comparison
+from kubesim.testing.exploration.exemptions.edits import is_of_jobs, is_readiness
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.trace import Trace, Write, display_name
-from kubesim.testing.search.difference import OBJECT_COUNT, Difference
+from kubesim.testing.search.difference import OBJECT_COUNT, Difference, FieldChange
 from kubesim.testing.search.plan import EARLY_CHANGE
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -90,6 +92,27 @@ def lacks_work_of_skipped_step(difference: Difference, comparison: Comparison) -
         skipped_paths -= _paths(before ^ after)
     outside_status = {path for path in difference.paths if not path.startswith("status.")}  # a status follows from the other fields
     return (outside_status or difference.paths) <= skipped_paths
+
+
+def is_record_of_skipped_edit(difference: Difference, change: FieldChange, comparison: Comparison) -> bool:
+    """Whether a field or a Job is one of the ``records``. Their values, and the names of such Jobs, may tell of any earlier spec."""
+    if change.path.endswith("observedGeneration"):  # it counts the scenario's writes, whether or not the controller has seen them
+        return False
+    for record in comparison.records:
+        if record.kind != difference.kind:
+            continue
+        if is_of_jobs(record) and is_of_jobs(difference):
+            return record.name == difference.name or difference.name not in comparison.usual_jobs
+        for path, new_values, _ in record.fields:
+            # An object that is "Upgraded" after an edit may be "Ready" as a new one is, but may not stay "Upgrading".
+            if _list_path(path) == _list_path(change.path) and (not is_readiness(change) or change.found == new_values):
+                return True
+    return False
+
+
+def _list_path(path: str) -> str:
+    """Return the path of a list for a path into one of its numbered entries, since a history has one for each edit."""
+    return re.sub(r"\[\d+\].*", "", path)
 
 
 def _changes_of(name: str, trace: Trace, reference: Trace) -> Iterator[tuple[int, Fields, Fields]]:

@@ -106,8 +106,8 @@ EXEMPTIONS = (
     # That object, since a deleted one is rightly missing, and an operator may write an edited sample back in another form.
     Exemption("subject", _whole_objects(lambda each, comparison: each.name == comparison.subject), Mode.PLAIN | Mode.EDIT | Mode.EFFECT),
     #
-    # -- Records of the past. PLAIN and FAULT exempt none, since both runs have had the same inputs. REMAINS is there to list them. ACTOR
-    # and READINESS have wider rows in the last group.
+    # -- Records of the past. PLAIN exempts none, since both runs have had the same inputs, and FAULT only those of "skipped-edit". REMAINS
+    # is there to list them. ACTOR and READINESS have wider rows in the last group.
     #
     # What no longer differs an hour later, since a timer or a resync may apply an edit. The other modes wait before they compare, or look
     # for no bug.
@@ -123,6 +123,10 @@ EXEMPTIONS = (
     Exemption("claim-template", _paths_like(r"volumeClaimTemplates\[[^]]*\]\.metadata"), OTHER_PAST),
     # A label or annotation with "generation" or "revision" in its key, since it counts updates.
     Exemption("version-label", _paths_like(r"(?:labels|annotations)\..*(?:generation|revision)"), OTHER_PAST),
+    # Any other label or annotation that counts edits. One that still has a number from the old body is reported.
+    Exemption("edit-count", _single_fields(edits.is_count_of_edits), Mode.EDIT),
+    # A Job that only an edit creates, such as a migration. One that was made for the old body and is left over is reported.
+    Exemption("upgrade-job", _whole_objects(edits.is_job_of_edit), Mode.EDIT),
     #
     # -- What an update cannot take back. EFFECT compares clusters without an update, and DELETION looks at no field. PLAIN, REMAINS, ACTOR
     # and READINESS are left out as in the group above.
@@ -159,6 +163,9 @@ EXEMPTIONS = (
     Exemption("skipped-work", _whole_objects(skipped_steps.lacks_work_of_skipped_step), Mode.FAULT),
     # A missing object that belongs to a state which the controller never saw, such as the ReplicaSet of a version in between.
     Exemption("skipped-step", _whole_objects(skipped_steps.is_missing_due_to_skipped_step), Mode.FAULT),
+    # The record of an edit, such as ``status.upgradedFrom``, if the scenario has edited an object before the controller had caught up. A
+    # record is what the edit changes without faults, what a new cluster has otherwise, and what EDIT exempts. The run gets a warning.
+    Exemption("skipped-edit", _single_fields(skipped_steps.is_record_of_skipped_edit), Mode.FAULT),
     #
     # -- The modes that look for one sort of bug, and exempt all else. In any other mode, these rows would hide the bugs that it looks for.
     #
