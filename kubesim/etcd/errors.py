@@ -20,6 +20,7 @@ from kubesim._core.store.revision_store import Compacted, FutureRevision
 
 FAILED_PRECONDITION = 9
 OUT_OF_RANGE = 11
+UNIMPLEMENTED = 12
 
 
 class Refused(EtcdError):

@@ -235,7 +235,7 @@ def without_defaults(answer: Line) -> Line:
     return {name: value for name, value in answer.items() if value not in ("", "0", False, [])}
 
 
-def key_value(record: KeyValue, keys_only: bool = False) -> Line:
+def key_value(record: KeyValue, keys_only: bool = False, has_lease: bool = True) -> Line:
     return without_defaults(
         {
             "key": encoded(record.key),
@@ -243,7 +243,7 @@ def key_value(record: KeyValue, keys_only: bool = False) -> Line:
             "mod_revision": str(record.mod_revision),
             "version": str(record.version),
             "value": "" if keys_only else encoded(record.value),
-            "lease": str(record.lease),
+            "lease": str(record.lease if has_lease else 0),
         }
     )
 
@@ -272,7 +272,9 @@ def with_header(revision: int, answer: Line) -> Line:
 
 
 def range_answer(answer: kv.RangeResponse, body: Line) -> Line:
-    kvs = [key_value(record, body.get("keys_only", False)) for record in answer.kvs]
+    keys_only = body.get("keys_only", False)
+    has_lease = not keys_only or body.get("sort_target") == "VALUE"
+    kvs = [key_value(record, keys_only, has_lease) for record in answer.kvs]
     return with_header(answer.revision, {"kvs": kvs, "more": answer.more, "count": str(answer.count)})
 
 

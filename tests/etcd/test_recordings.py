@@ -1,4 +1,4 @@
-"""Every KV, transaction, compaction and lease call of the recordings of a real etcd v3.6 has the recorded answer."""
+"""Every KV, transaction, compaction and lease call of the recordings of a real etcd v3.7 has the recorded answer."""
 
 import pytest
 

@@ -106,6 +106,7 @@ A, B = PutRequest(b"a", b""), PutRequest(b"b", b"")
         ("future range not taken", TxnRequest((), (B,), (RangeRequest(b"a", revision=6),)), None),
         ("unknown lease", TxnRequest((), (B, PutRequest(b"x", b"", 99))), LeaseNotFound),
         ("keep the value of nothing", TxnRequest((), (B, PutRequest(b"x", b"", ignore_value=True))), KeyNotFound),
+        ("the lease comes before the key", TxnRequest((), (PutRequest(b"x", b"", 99, ignore_value=True),)), LeaseNotFound),
         ("unknown lease, nested", TxnRequest((), (B, TxnRequest((), (PutRequest(b"x", b"", 99),)))), LeaseNotFound),
     ],
 )

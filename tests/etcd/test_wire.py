@@ -9,9 +9,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kubesim._core.etcd.executor import execute_kv
+from kubesim._core.etcd.kv_messages import execute_message
+from kubesim._core.etcd.kv_wire import read_request
 from kubesim._core.store.records import record_of
 from kubesim.etcd.members.log_data import Proposal
 from kubesim.etcd.requests import Api
+from kubesim.etcd.state import State
 from kubesim.etcd.wire import plain
 from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError, decode, encode, encode_key_value
 from kubesim.etcd.wire.schema import MESSAGES, Message
@@ -150,6 +154,18 @@ def test_a_proposal_is_packed_as_by_the_reference(member_id: int, epoch: int, co
     proposal = Proposal((member_id, epoch, count), Api(request, encode(MESSAGES["InternalRaftRequest"], request)))
     assert plain.pack(proposal) == reference.pack(proposal)
     assert plain.unpack(plain.pack(proposal)) == proposal
+
+
+@pytest.mark.parametrize(("sort_target", "extra"), [("KEY", {}), ("MOD", {}), ("VALUE", {"lease": -7})])
+def test_a_range_of_keys_has_leases_only_if_it_is_sorted_by_value(sort_target, extra):
+    state = State()
+    state.leases.grant(-7, 60, 0)
+    state.put(b"a", b"v", -7)
+    request = {"key": b"a", "keys_only": True, "sort_target": sort_target}
+    wire = read_request("range", MESSAGES["RangeRequest"].layout, encode(MESSAGES["RangeRequest"], request))
+    data = wire.encode_response(execute_kv(state, wire.request), 0, 0, 0)
+    assert data == encode(MESSAGES["RangeResponse"], execute_message(state, "range", request))
+    assert decode(MESSAGES["RangeResponse"], data)["kvs"] == [{"key": b"a", "create_revision": 2, "mod_revision": 2, "version": 1, **extra}]
 
 
 def test_a_large_value_is_the_same_in_chunks():

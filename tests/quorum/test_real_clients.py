@@ -10,7 +10,13 @@ from contextlib import suppress
 import pytest
 
 from kubesim import Cluster, ForkError, Quorum
+from kubesim.etcd import Put
+from kubesim.etcd.api.context import Context
+from kubesim.etcd.api.server import RANGE_STREAM
+from kubesim.etcd.wire.codec import encode
+from kubesim.etcd.wire.schema import MESSAGES
 from kubesim.hosting.threads.current import current
+from kubesim.quorum import Broken
 
 etcd3gw = pytest.importorskip("etcd3gw", reason="etcd3gw is not installed")
 from etcd3gw.exceptions import ConnectionFailedError, ConnectionTimeoutError, Etcd3Exception  # noqa: E402
@@ -74,6 +80,44 @@ def test_aetcd_watches_across_a_partition_in_real_time(kubesim_etcd):
             await watch.cancel()
 
     asyncio.run(asyncio.wait_for(run(), 60))
+
+
+def count_chunks(endpoint):
+    """Stream the keys that begin with "k". Return the number of chunks, or the name of the status if the call fails."""
+    grpc = pytest.importorskip("grpc", reason="grpcio is not installed")
+    request = encode(MESSAGES["RangeRequest"], {"key": b"k", "range_end": b"l"})
+    with grpc.insecure_channel(f"{endpoint.host}:{endpoint.port}", [("grpc.enable_http_proxy", 0)]) as channel:
+        try:
+            return len(list(channel.unary_stream(RANGE_STREAM)(request, timeout=30)))
+        except grpc.RpcError as error:
+            return error.code().name
+
+
+@pytest.mark.parametrize(
+    ("kind", "outcome", "read_count"), [("delay", 3, 1), ("lost-answer", "UNAVAILABLE", 1), ("lost-request", "UNAVAILABLE", 0)]
+)
+def test_a_range_stream_is_one_get_for_faults_and_for_the_history(kubesim_etcd, kind, outcome, read_count):
+    quorum = kubesim_etcd
+    quorum.client().txn(success=[Put(f"k{number}", "") for number in range(35)])
+    endpoint = quorum.endpoint(quorum.leader, client="alice")
+    fault = quorum.aim(kind, "alice", "get", prefix="k", duration="10ms")
+    assert count_chunks(endpoint) == outcome
+    assert fault.has_hit
+    assert [each.revision for each in quorum.history if each.client == "alice"] == [2] * read_count
+
+
+def test_a_stale_range_stream_fails_the_check(monkeypatch):
+    async def skip_barrier(context):
+        pass
+
+    monkeypatch.setattr(Context, "read_barrier", skip_barrier)
+    with Quorum().serve() as quorum:
+        follower = follower_of(quorum)
+        quorum.partition(follower)
+        quorum.client().put("k", "")
+        assert count_chunks(quorum.endpoint(follower)) == 1
+        with pytest.raises(Broken, match="K1"):
+            quorum.check()
 
 
 def test_a_functions_exception_reaches_the_caller_in_real_time(kubesim_etcd):

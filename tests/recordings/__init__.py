@@ -1,4 +1,4 @@
-"""Recordings of Kubernetes v1.36 and etcd v3.6, and the programs that replay them against a server.
+"""Recordings of Kubernetes v1.36 and etcd v3.7, and the programs that replay them against a server.
 
 ``changes/`` has a dump of Kubernetes v1.34 and the audit log that followed it, made with a stand-in kubelet. It has an HPA, a
 ``kubectl drain`` under budgets, and a changed password. ``mixed/`` has the same for 245 s on six nodes, with rollouts by kubectl and

@@ -131,7 +131,7 @@ cdef int put_key_value(Writer* writer, KeyValue record, bint has_value=True) exc
     if has_value and record.stored_value:
         put_varint(writer, 0x2A)
         put_sized(writer, <bytes?> record.stored_value)
-    if record.lease:
+    if has_value and record.lease:  # etcd's index, which serves a range of only keys, has neither
         put_varint(writer, 0x30)
         put_varint(writer, <uint64_t> record.lease)
     return 0

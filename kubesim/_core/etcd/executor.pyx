@@ -36,9 +36,8 @@ cpdef execute_kv(state, request):
     store = state.store
     if type(request) is TxnRequest:
         return transact(state, store, request)
-    if type(request) is PutRequest:  # in a transaction, etcd checks these in the opposite order
-        require_lease(state, request)
-        require_key(store, request)
+    if type(request) is PutRequest:
+        check_put(state, store, request)
     return run(state, store, request)
 
 
@@ -75,16 +74,12 @@ cdef run(state, store, request):
 
 # -- puts
 
-cdef require_key(store, request):
-    key, _, _, ignore_value, ignore_lease = fields(request)
-    if (ignore_value or ignore_lease) and store.get(key) is None:
-        raise KeyNotFound
-
-
-cdef require_lease(state, request):
-    _, _, lease, _, _ = fields(request)
+cdef check_put(state, store, request):
+    key, _, lease, ignore_value, ignore_lease = fields(request)
     if lease and lease not in state.leases:
         raise LeaseNotFound
+    if (ignore_value or ignore_lease) and store.get(key) is None:
+        raise KeyNotFound
 
 
 cdef inline KeyValue live_record(RevisionStore store, bytes key):
@@ -158,8 +153,7 @@ cdef plan(state, store, request, list outcomes):
     outcomes.append(succeeded)
     for operation in success if succeeded else failure:
         if type(operation) is PutRequest:
-            require_key(store, operation)
-            require_lease(state, operation)
+            check_put(state, store, operation)
         elif type(operation) is RangeRequest:
             require_revision(store, operation.revision)
         elif type(operation) is TxnRequest:

@@ -86,7 +86,7 @@ cdef dict response_of(str kind, dict message, result):
             response["prev_kv"] = result.previous
     elif kind == "range":
         kvs, response["count"], response["more"], _ = fields(result)
-        response["kvs"] = [without_value(record) for record in kvs] if message.get("keys_only") else kvs
+        response["kvs"] = [without_value(record, message) for record in kvs] if message.get("keys_only") else kvs
     elif kind == "txn":
         _, succeeded, results = fields(result)
         branch = message.get("success" if succeeded else "failure", ())
@@ -105,8 +105,9 @@ cdef dict operation_response(dict operation, result):
         return {RESPONSE_FIELDS[kind]: response_of(kind, message, result)}
 
 
-cdef dict without_value(record):
+cdef dict without_value(record, dict message):
+    """etcd reads only its index, which has no leases, unless it needs the values to sort by."""
     return {
         "key": record.key, "create_revision": record.create_revision, "mod_revision": record.mod_revision, "version": record.version,
-        "lease": record.lease,
+        "lease": record.lease if message.get("sort_target") == "VALUE" else 0,
     }

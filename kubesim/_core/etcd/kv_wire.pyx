@@ -241,10 +241,12 @@ cdef Py_ssize_t begin_message(Writer* writer, int number) except -1:
     return writer.size
 
 
-cdef int put_records(Writer* writer, int number, records, bint has_values) except -1:
+cdef int put_records(Writer* writer, int number, records, bint keys_only=False, bint keeps_leases=False) except -1:
     for record in records:
         start = begin_message(writer, number)
-        put_key_value(writer, <KeyValue?> record, has_values)
+        put_key_value(writer, <KeyValue?> record, not keys_only)
+        if keys_only and keeps_leases:
+            put_integer(writer, 6, <uint64_t> (<KeyValue> record).lease)
         put_size_before(writer, start)
     return 0
 
@@ -266,14 +268,14 @@ cdef int put_response(Writer* writer, WireRequest wire, request, result, Origin 
         put_branch(writer, wire, request, result)
     elif operation == RANGE:
         kvs, count, more, _ = fields(result)
-        put_records(writer, 2, kvs, has_values=not request.keys_only)
+        put_records(writer, 2, kvs, request.keys_only, keeps_leases=request.sort_target == "VALUE")
         put_integer(writer, 3, more)
         put_integer(writer, 4, count)
     elif operation == DELETE:
         put_integer(writer, 2, result.deleted)
-        put_records(writer, 3, result.previous if has_prev_kv else (), has_values=True)
+        put_records(writer, 3, result.previous if has_prev_kv else ())
     elif has_prev_kv and result.previous is not None:
-        put_records(writer, 2, (result.previous,), has_values=True)
+        put_records(writer, 2, (result.previous,))
     return 0
 
 

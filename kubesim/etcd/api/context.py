@@ -39,8 +39,8 @@ from kubesim.etcd.wire.codec import Fields
 from kubesim.etcd.wire.schema import MESSAGES, Method
 from kubesim.kernel.time import SECOND
 
-VERSION = "3.6.13"
-CLUSTER_VERSION = "3.6"
+VERSION = "3.7.5"
+CLUSTER_VERSION = "3.7"
 OVERHEAD_BYTES = 512 << 10  # a gRPC message may exceed the request limit by this much
 INTERNAL_RAFT_REQUEST = MESSAGES["InternalRaftRequest"]
 

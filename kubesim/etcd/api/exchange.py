@@ -11,11 +11,12 @@ from typing import Any, cast
 
 from kubesim._core.etcd.calls import KvCall
 from kubesim.etcd.api import concurrency
-from kubesim.etcd.api.calls import Task, start
+from kubesim.etcd.api.calls import Future, Task, start
 from kubesim.etcd.api.context import Call, Context, Opener
 from kubesim.etcd.api.kv import KIND_BY_PATH
 from kubesim.etcd.api.lease_stream import LeaseStream
-from kubesim.etcd.api.server import KEEP_ALIVE, OBSERVE, SNAPSHOT, WATCH, unary
+from kubesim.etcd.api.range_stream import stream_range
+from kubesim.etcd.api.server import KEEP_ALIVE, OBSERVE, RANGE_STREAM, SNAPSHOT, WATCH, unary
 from kubesim.etcd.api.snapshot_stream import SnapshotStream
 from kubesim.etcd.api.transport import Exchange, Sink
 from kubesim.etcd.api.watch_stream import WatchStream
@@ -66,6 +67,28 @@ class ObserveExchange(UnaryExchange):
         self._task = start(coroutine, lambda _, error: self._sink.end(error))
 
 
+class RangeExchange(UnaryExchange):
+    """A RangeStream, which has one request, and waits whenever the send buffer is full."""
+
+    _drained: Future | None = None
+
+    def half_close(self) -> None:
+        """Start reading, now that the request is complete."""
+        coroutine = stream_range(self._context, self._call, self._message or {}, self._send)
+        self._task = start(coroutine, lambda _, error: self._sink.end(error))
+
+    async def _send(self, message: Fields) -> None:
+        self._sink.send(message)
+        if self._sink.is_full():
+            self._drained = Future()
+            await self._drained
+
+    def resume(self) -> None:
+        """Read the next chunk."""
+        if self._drained is not None:
+            self._drained.resolve()
+
+
 def opener_of(context: Context, method: Method) -> Opener:
     """Return the function that begins a call of a method. That raises NotSupportedForLearner, NoLeader, or an authentication error."""
     if method.path in KIND_BY_PATH:
@@ -82,6 +105,8 @@ def _open_call(context: Context, method: Method, call: Call, sink: Sink) -> Exch
         return WatchStream(context, call, sink.send, sink.is_full)
     if method.path == KEEP_ALIVE:
         return LeaseStream(context, call, sink.send, sink.end)
+    if method.path == RANGE_STREAM:
+        return RangeExchange(context, call, method, sink)
     if method.path == OBSERVE:
         return ObserveExchange(context, call, method, sink)
     context.require_admin(call)

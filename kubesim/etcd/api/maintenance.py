@@ -15,7 +15,7 @@ from kubesim.etcd.raft import NONE
 from kubesim.etcd.unavailable import UNAVAILABLE
 from kubesim.etcd.wire.codec import Fields
 
-DOWNGRADE_VERSION = "3.5"
+DOWNGRADE_VERSION = "3.6"
 _VERSION = re.compile(r"(\d+)\.(\d+)(?:\.\d+(?:-[0-9A-Za-z.-]+)?)?")
 
 
@@ -53,7 +53,7 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
     member, state = context.member, context.state
     raft = member.node.raft
     errors = ["etcdserver: no leader"] if raft.lead == NONE else []
-    errors += [f"memberID:{member_id} alarm:{kind} " for kind, member_id in state.alarms.list_active()]
+    errors += [f"memberID:{member_id} alarm:{kind}" for kind, member_id in state.alarms.list_active()]
     return {
         "header": context.with_header({})["header"],
         "version": VERSION,

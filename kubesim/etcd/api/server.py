@@ -53,6 +53,7 @@ UNARY: dict[str, Unary] = {
     "/v3electionpb.Election/Resign": concurrency.resign,
 }
 # The streaming methods, which ``exchange.py`` handles.
+RANGE_STREAM = "/etcdserverpb.KV/RangeStream"
 WATCH = "/etcdserverpb.Watch/Watch"
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"

@@ -2,7 +2,7 @@
 
 Writes are checked when they are applied, so that all members reach the same decision.
 
-Upstream: etcd ``server/etcdserver/apply/apply_auth.go``, ``server/etcdserver/txn``.
+Upstream: etcd ``server/etcdserver/apply/auth.go``, ``server/etcdserver/txn``.
 """
 
 from kubesim.etcd.auth.errors import AuthError, PermissionDenied, UserEmpty
@@ -15,7 +15,6 @@ ADMIN_ONLY = frozenset(
     (
         "auth_enable",
         "auth_disable",
-        "auth_status",
         "auth_user_add",
         "auth_user_delete",
         "auth_user_change_password",

@@ -28,6 +28,7 @@ RangeRequest: key=1 bytes, range_end=2 bytes, limit=3 int64, revision=4 int64, s
 serializable=7 bool, keys_only=8 bool, count_only=9 bool, min_mod_revision=10 int64, max_mod_revision=11 int64, \
 min_create_revision=12 int64, max_create_revision=13 int64
 RangeResponse: header=1 ResponseHeader, kvs=2 KeyValue*, more=3 bool, count=4 int64
+RangeStreamResponse: range_response=1 RangeResponse
 PutRequest: key=1 bytes, value=2 bytes, lease=3 int64, prev_kv=4 bool, ignore_value=5 bool, ignore_lease=6 bool
 PutResponse: header=1 ResponseHeader, prev_kv=2 KeyValue
 DeleteRangeRequest: key=1 bytes, range_end=2 bytes, prev_kv=3 bool
@@ -155,6 +156,7 @@ auth_role_grant_permission=1203 AuthRoleGrantPermissionRequest, auth_role_revoke
 # Each line has the service, the method, the request, the response and the paths of the JSON gateway. ``*Message`` is a stream.
 METHODS = """
 etcdserverpb.KV Range RangeRequest RangeResponse /v3/kv/range
+etcdserverpb.KV RangeStream RangeRequest *RangeStreamResponse
 etcdserverpb.KV Put PutRequest PutResponse /v3/kv/put
 etcdserverpb.KV DeleteRange DeleteRangeRequest DeleteRangeResponse /v3/kv/deleterange
 etcdserverpb.KV Txn TxnRequest TxnResponse /v3/kv/txn

@@ -9,7 +9,7 @@ from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.json_text import JsonError
 
-UNKNOWN, INVALID_ARGUMENT, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE = 2, 3, 4, 8, 12, 13, 14
+UNKNOWN, INVALID_ARGUMENT, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, INTERNAL, UNAVAILABLE = 2, 3, 4, 8, 13, 14
 HTTP_STATUS = {  # by gRPC status code
     0: 200,  # OK
     1: 499,  # CANCELLED

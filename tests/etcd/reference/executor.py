@@ -118,7 +118,7 @@ def require_lease(state: State, request: PutRequest) -> None:
 
 
 def execute_put(state: State, request: PutRequest) -> PutResponse:
-    """Write one key. Raises LeaseNotFound before KeyNotFound; in a transaction etcd checks them in the opposite order."""
+    """Write one key. Raises LeaseNotFound before KeyNotFound."""
     require_lease(state, request)
     require_key(state, request)
     return _put(state, request)
@@ -276,8 +276,8 @@ def _check_branch(state: State, branch: Branch) -> None:
                 if operation.revision and operation.revision < store.compact_revision:
                     raise Compacted(operation.revision, store.compact_revision)
             case PutRequest():
-                require_key(state, operation)
                 require_lease(state, operation)
+                require_key(state, operation)
             case TxnRequest():
                 _check_branch(state, next(nested))
 

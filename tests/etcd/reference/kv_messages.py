@@ -103,6 +103,8 @@ def range_message(result: RangeResponse, request: Fields) -> Fields:
     kvs: list[Any] = result.kvs
     if request.get("keys_only"):
         kvs = [without_value(key_value) for key_value in result.kvs]
+        if request.get("sort_target") != "VALUE":  # etcd then reads only its index, which has no leases
+            kvs = [{**key_value, "lease": 0} for key_value in kvs]
     return {"header": {"revision": result.revision}, "kvs": kvs, "more": result.more, "count": result.count}
 
 

@@ -17,9 +17,9 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 class Api:
     """The API of every member; ``answers`` are what calls have come to."""
 
-    def __init__(self, world: Any) -> None:
+    def __init__(self, world: Any, **settings: Any) -> None:
         machines = world.cluster.machines
-        self.contexts = {host: Context(machine.member, machine.service, ApiSettings(), 1) for host, machine in machines.items()}
+        self.contexts = {host: Context(machine.member, machine.service, ApiSettings(**settings), 1) for host, machine in machines.items()}
         self.answers: list[tuple[Any, Exception | None]] = []
 
     def call(self, host: str, path: str, **message: Any) -> None:

@@ -21,9 +21,9 @@ SERVICES = {"Election": "v3electionpb", "Lock": "v3lockpb"}
 class Member:
     """The only member of a cluster. ``ask`` returns the answer, or None if the call still waits."""
 
-    def __init__(self, world):
+    def __init__(self, world, **settings):
         self.world = world
-        self.api = Api(world)
+        self.api = Api(world, **settings)
         self.context = self.api.contexts[world.leader]
         self.context._configure_new_state()
 

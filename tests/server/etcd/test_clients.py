@@ -131,7 +131,7 @@ def test_etcd3gw_puts_and_gets(gateway: Any) -> None:
     assert gateway.delete("g/one")
     assert gateway.delete_prefix("g/")
     assert gateway.get_prefix("g/") == []
-    assert gateway.status()["version"].startswith("3.6")
+    assert gateway.status()["version"].startswith("3.7")
     assert len(gateway.members()) == 1
 
 

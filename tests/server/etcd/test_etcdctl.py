@@ -1,6 +1,6 @@
 """Debian's etcdctl says the same of a member as of a real etcd beside it: a scripted session, every output compared.
 
-Debian's etcd is of version 3.4, kubesim speaks 3.6: where these differ, ``DIFFERENT`` says so.
+Debian's etcd is of version 3.4, kubesim speaks 3.7: where these differ, ``DIFFERENT`` says so.
 """
 
 import json
@@ -356,9 +356,9 @@ SESSIONS: dict[str, list[str | tuple[str, str]]] = {
     ],
 }
 
-# What 3.4 says otherwise than 3.6, and kubesim with it: command -> (in Debian's output, in kubesim's, why).
+# What 3.4 says otherwise than 3.7, and kubesim with it: command -> (in Debian's output, in kubesim's, why).
 DIFFERENT: dict[str, tuple[str, str, str]] = {
-    "compaction 1 --user=reader:changed": ("compacted", "permission denied", "3.4 lets every user compact, 3.6 only root"),
+    "compaction 1 --user=reader:changed": ("compacted", "permission denied", "3.4 lets every user compact, 3.7 only root"),
 }
 
 

@@ -1,4 +1,4 @@
-"""Some recorded sequences of a real etcd v3.6, replayed over HTTP against members as processes by the recordings' own checker.
+"""Some recorded sequences of a real etcd v3.7, replayed over HTTP against members as processes by the recordings' own checker.
 
 All of them take minutes: tests/README.md has the command. What a member answers without sockets is in ``tests/etcd/test_recordings.py``.
 """

@@ -19,7 +19,7 @@ from kubesim.quorum.checks.watches import WatchRecord
 from kubesim.quorum.traffic import EVENT, Action, Channel, Message, Traffic, describe_txn
 
 VERB_BY_METHOD = {
-    "Range": "get", "Put": "put", "DeleteRange": "delete", "Txn": "txn", "Compact": "compact", "LeaseGrant": "grant",
+    "Range": "get", "RangeStream": "get", "Put": "put", "DeleteRange": "delete", "Txn": "txn", "Compact": "compact", "LeaseGrant": "grant",
     "LeaseKeepAlive": "keep-alive", "LeaseRevoke": "revoke", "LeaseTimeToLive": "time-to-live", "Lock": "lock", "Unlock": "unlock",
     "Campaign": "campaign", "Proclaim": "proclaim", "Resign": "resign", "Leader": "leader",
 }  # fmt: skip
@@ -154,8 +154,8 @@ class TappedExchange(Exchange):
             end()
 
     def half_close(self) -> None:
-        """End the requests of a stream, or start a call that has one response."""
-        if self._method.has_response_stream:
+        """End the requests of a stream, or start a call that has one request."""
+        if self._method.name == "LeaseKeepAlive":
             self._end_requests(self._call.half_close)
         else:
             self._pass_request(self._call.half_close)
