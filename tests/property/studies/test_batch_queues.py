@@ -34,7 +34,7 @@ def replayed(jobs, layout, queue, **options):
     times = [{name: job.get(name) for name in ("arrival", "duration", "time_limit")} for job in jobs]
     if layout == "pool":
         rows = [{**row, "cpu": job["size"]} for row, job in zip(times, jobs)]
-        return kubesim.replay(rows, [{"cpu": CAPACITY, "memory": "8Gi"}], queue=queue).jobs
+        return kubesim.replay(rows, [{"cpu": CAPACITY, "memory": "8Gi"}], queue=queue, **options).jobs
     rows = [{**row, "cpu": 1, "instances": job["size"], "gang": True} for row, job in zip(times, jobs)]
     cores, plugins = (1, []) if layout == "gangs" else (CAPACITY, [Anywhere])
     nodes = [{"count": CAPACITY // cores, "cpu": cores, "memory": "8Gi"}]
