@@ -6,15 +6,11 @@ from kubesim.api.device_claims import SLICES
 from kubesim.types import Object
 
 GROUPS = "podgroups.scheduling.k8s.io"
-LIST_ATTRIBUTE_TYPES = frozenset(("bools", "ints", "strings", "versions"))
 # warning -> a test of whether it applies to a device of a ResourceSlice
 DEVICE_WARNINGS: dict[str, Callable[[Object], object]] = {
     "a Pod is bound without waiting for the bindingConditions of its devices": lambda device: device.get("bindingConditions"),
     "nodeAllocatableResourceMappings of devices are not counted against their node": lambda device: device.get(
         "nodeAllocatableResourceMappings"
-    ),
-    "constraints compare a device attribute that is a list as one value": lambda device: any(
-        not LIST_ATTRIBUTE_TYPES.isdisjoint(value) for value in (device.get("attributes") or {}).values()
     ),
 }
 GROUP_WARNINGS = {  # by the alpha field of a PodGroup's spec

@@ -14,11 +14,18 @@ UNGATED: dict[str, tuple[Version, ...]] = {
     "AnyAntiAffinityTermRequeues": ((37, 0),),  # a waiting Pod is retried when a Pod goes that matched one term, and no longer only all
     "BalanceByChange": ((36, 0),),  # the balance score is the change that the Pod makes, and no longer the node's balance with it
     "ControllersReadOwnWrites": ((36, 0),),  # a controller waits until its caches show its writes (KEP-5647)
+    "EmptySelectorsSelectAll": ((38, 0),),  # also in a spread constraint, and in a PodDisruptionBudget during preemption
     "ExactNamespaceSelectors": ((35, 10), (36, 6)),  # a namespace selector with NotIn or DoesNotExist no longer selects all namespaces
+    "ExactOrdinals": ((38, 0),),  # the Pod web-01 is no member of the StatefulSet web
+    "HPAIgnoresOverhead": ((38, 0),),  # the utilization of a Pod with Pod-level requests no longer counts its overhead
     "ImageLocalityCountsVolumes": ((36, 0),),  # the images of volumes add to the score
     "ImageLocalityDividesByVolumes": ((37, 0),),  # and they raise the sum that gets the highest score, as containers do
+    "MaxUnavailableAbovePartition": ((38, 0),),  # a StatefulSet's maxUnavailable applies only to the Pods that may be updated
     "OnDeleteCompletesUpdate": ((37, 0),),  # a StatefulSet with the strategy OnDelete also moves its currentRevision on
     "OnlyRegisteredEventsRequeue": ((37, 0),),  # a plugin that waits for a new node no longer waits for a change of taints too
+    "ParallelScalesDownFirst": ((38, 0),),  # a Parallel StatefulSet deletes Pods before it creates any, so no quota holds that up
+    "PodLevelRequestsScore": ((38, 0),),  # NodeResourcesFit scores a Pod by its Pod-level requests, and not by its containers'
+    "PodsWakeAllBudgets": ((38, 0),),  # a Pod's change syncs all its PodDisruptionBudgets, also those that its labels have left
     "SubRequestScoring": ((35, 0),),  # DynamicResources prefers nodes that have an earlier entry of firstAvailable
     "UnknownProbePortIsNamed": ((37, 0),),  # a probe's port name that its container lacks is no longer parsed as a number
     "WorkloadsV1beta1": ((37, 0),),  # PodGroup is v1beta1, GenericWorkload includes GangScheduling, and groups take part in preemption

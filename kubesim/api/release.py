@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from kubesim.api import gates
 from kubesim.api.problems import Problem
 
-PATCHES = {34: 3, 35: 3, 36: 2, 37: 3}  # the simulated minor versions, each with the patch that is meant if none is given
+PATCHES = {34: 3, 35: 3, 36: 2, 37: 3, 38: 0}  # the simulated minor versions, each with the patch that is meant if none is given
 OLDEST, NEWEST = min(PATCHES), max(PATCHES)
 _VERSION = re.compile(r"v?1\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:[-+].*)?")  # providers add a suffix, as in v1.34.3-eks-3abbec1
 _TRUE, _FALSE = ("", "1", "t", "true"), ("0", "f", "false")

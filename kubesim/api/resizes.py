@@ -13,6 +13,7 @@ from kubesim.types import Object
 
 SPEC_AND_STATUS_FIELDS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
+EVALUATED = "SchedulerEvaluationCompleted"  # the scheduler sets it if a deferred resize fits, and the kubelet's next write removes it
 WHOLE_POD = ""  # stands for the Pod-level resources among the names of containers
 ResourcesByName = Mapping[str, Object]  # the ``resources`` of each container and of ``WHOLE_POD``; empty for one that has none
 

@@ -26,8 +26,10 @@ GROUPS = "podgroups.scheduling.k8s.io"
 WITH_GROUPS = {"GenericWorkload": True}
 # Together, these releases have every kind. The default comes last, so that a dump gets its defaults where they differ.
 _RELEASES = (Release(NEWEST, PATCHES[NEWEST]), DEFAULT_RELEASE)
-# For each apiVersion of PodGroup, a release that serves it.
-_RELEASE_BY_GROUP_API = {kinds_of(each.with_gates(WITH_GROUPS)).by_resource(GROUPS).api_version: each for each in _RELEASES}
+# For each apiVersion of PodGroup, the release that a dump with it gets if the kubelets' version lacks it.
+_RELEASE_BY_GROUP_API = {
+    kinds_of(each.with_gates(WITH_GROUPS)).by_resource(GROUPS).api_version: each for each in (Release(37, PATCHES[37]), DEFAULT_RELEASE)
+}
 
 
 @cache
@@ -85,6 +87,9 @@ def _gates_in_use(snapshot: Snapshot, release: Release) -> Iterator[str]:
     for row in served_resources(_RELEASES[0]):  # each resource of the newest release, with the gates that it ``needs``
         if snapshot.objects.get(f"{row['plural']}.{row['group']}"):
             yield from (gate for gate in row.get("needs", ()) if not release.has(gate))
+    has_recreate = any(value_at(each, "spec.updateStrategy.type") == "Recreate" for each in snapshot.all("statefulsets.apps"))
+    if has_recreate and not release.has("StatefulSetRecreateStrategy"):
+        yield "StatefulSetRecreateStrategy"
     fields = gated_fields(release)
     warnings = []
     for obj in snapshot.every_object():

@@ -4,7 +4,7 @@ import tomllib
 
 from kubesim.api import data
 from kubesim.api.release import PATCHES
-from tools.api_data import gates, go_types, wire
+from tools.api_data import from_checkouts, gates, go_types, wire
 from tools.api_data.__main__ import SETTINGS
 from tools.api_data.modules import Upstream
 
@@ -35,6 +35,26 @@ PROTO = """message Thing {
   repeated string names = 2;
 }
 """
+NEWER_TYPES = """type HostIP struct {
+	// extras are
+	// new.
+	// +featureGate=Extras
+	// +listType=map
+	// +listMapKey=size
+	Extras []Extra `json:"extras,omitempty"`
+}
+
+type Extra struct {
+	Size int64 `json:"size"`
+}
+"""
+NEWER_PROTO = """message HostIP {
+  repeated Extra extras = 2;
+}
+message Extra {
+  optional int64 size = 1;
+}
+"""
 
 
 def test_types_and_wire_numbers_are_read_from_a_module(tmp_path):
@@ -48,7 +68,7 @@ def test_types_and_wire_numbers_are_read_from_a_module(tmp_path):
     upstream = Upstream("v1.99.0", tmp_path)
     assert go_types.read_structs(upstream)["io.k8s.api.things.v1.Thing"] == {
         "name": go_types.GoField("string", False, False, False, ()),
-        "mode": go_types.GoField("Mode", True, True, False, ("One", "Two"), ("Fast", "Slow")),
+        "mode": go_types.GoField("Mode", True, True, False, ("One", "Two"), ("Fast", "Slow"), ("+featureGate=One,Two",)),
         "count": go_types.GoField("int32", False, True, False, ()),
     }
     assert wire.read_messages(upstream, ())["k8s.io.api.things.v1.Thing"] == [
@@ -70,4 +90,21 @@ def test_the_data_has_the_classes_and_the_versions_of_the_settings():
     defaults = {name: {minor: minor in minors for minor in PATCHES} for name, minors in table["onByDefault"].items()}
     assert gates.complaints(defaults, settings) == []
     assert gates.table(defaults, settings) == table
-    assert sorted(int(tag.split(".")[1]) for tag in settings["releases"]) == sorted(PATCHES)
+    assert sorted(int(tag.split(".")[1]) for tag in (*settings["releases"], settings["from-checkouts"]["tag"])) == sorted(PATCHES)
+
+
+def test_a_checkout_adds_fields_and_types_and_keeps_what_is_known(tmp_path):
+    package = tmp_path / "core/v1"
+    package.mkdir(parents=True)
+    (package / "types.go").write_text(NEWER_TYPES)
+    (package / "generated.proto").write_text(NEWER_PROTO)
+    files = {name: data.load.__wrapped__(name) for name in ("schema", "field-history", "documentation", "go-fields", "protobuf")}
+    host_ip, extra = "io.k8s.api.core.v1.HostIP", "io.k8s.api.core.v1.Extra"
+    for _ in range(2):
+        from_checkouts.add_types(files, from_checkouts.Checkout("v1.99.0", tmp_path))
+        assert files["schema"][host_ip]["fields"] == {"ip": "s", "extras": {"type": ["a", f"@{extra}"], "list": "map", "keys": ["size"]}}
+        assert files["schema"][extra] == {"fields": {"size": "l"}, "required": ["size"]}
+        assert files["field-history"]["fields"][host_ip] == {"ip": {"last": 98}, "extras": {"first": 99, "gates": ["Extras"]}}
+        assert files["field-history"]["routes"]["io.k8s.api.core.v1.PodStatus"]["hostIPs"] == host_ip
+        assert files["documentation"]["descriptions"][host_ip]["extras"] == "extras are new."
+        assert [each[1] for each in files["protobuf"]["k8s.io.api.core.v1.HostIP"]] == ["ip", "extras"]

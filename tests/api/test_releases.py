@@ -223,9 +223,9 @@ def is_accepted(cluster, manifest):
 QUEUE = {"type": "External", "external": {"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "10"}}}
 TO_ZERO = {"minReplicas": 0, "maxReplicas": 5, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}}
 ACCEPTED_IN = {
-    "36 37 digit": obj("v1", "Service", "1st", spec={"ports": [{"port": 80}]}),
+    "36 37 38 digit": obj("v1", "Service", "1st", spec={"ports": [{"port": 80}]}),
     "34 35 host bits": obj("networking.k8s.io/v1", "NetworkPolicy", spec={"ingress": [{"from": [{"ipBlock": {"cidr": "10.1.2.3/16"}}]}]}),
-    "37 zero": obj("autoscaling/v2", "HorizontalPodAutoscaler", spec=TO_ZERO | {"metrics": [QUEUE]}),
+    "37 38 zero": obj("autoscaling/v2", "HorizontalPodAutoscaler", spec=TO_ZERO | {"metrics": [QUEUE]}),
     "zero with cpu": obj("autoscaling/v2", "HorizontalPodAutoscaler", "b", spec=TO_ZERO),
 }
 

@@ -17,7 +17,7 @@ from kubesim.cli.main import main
         ("v1.35.10+k3s1", "v1.35.10"),
         (" 1.37+", "v1.37.3"),
         ("1.29.4", "v1.34.3"),
-        ("1.40", "v1.37.3"),
+        ("1.40", "v1.38.0"),
     ],
 )
 def test_a_version_is_read_as_providers_write_it(given, expected):

@@ -63,10 +63,10 @@ def test_the_option_wins_over_the_dump_and_names_what_it_loses(tmp_path):
 
 
 def test_a_saved_copy_keeps_the_inferred_version_and_its_warning(tmp_path):
-    with Cluster.from_snapshot([*nodes("v1.38.0"), group(BETA), RULE]) as cluster:
+    with Cluster.from_snapshot([*nodes("v1.39.0"), group(BETA), RULE]) as cluster:
         cluster.save(tmp_path / "saved.json")
         loaded = Cluster.load(tmp_path / "saved.json")
-    assert loaded.config.release == cluster.config.release and "1.38 runs as 1.37" in warnings_of(loaded)
+    assert loaded.config.release == cluster.config.release and "1.39 runs as 1.38" in warnings_of(loaded)
     assert len(loaded.list("PodGroup")) == len(loaded.list("DeviceTaintRule")) == 1
 
 
@@ -92,7 +92,7 @@ def test_a_waiting_gang_starts_whole_or_not_at_all(version, api_version, has_gro
 )
 def test_what_kubesim_cannot_read_is_named_also_after_redaction(unknown, is_unread):
     redact(unknown)
-    snapshot = read_snapshot([*nodes("v1.37.3"), unknown])
+    snapshot = read_snapshot([*nodes("v1.38.0"), unknown])
     assert "hunter2" not in str(unknown)
     assert any(text.startswith(UNREAD) for text in snapshot.warnings) == is_unread
 

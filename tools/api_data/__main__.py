@@ -1,8 +1,9 @@
 """Make ``kubesim/api/data`` from upstream's Go modules: the schema of all versions, resources, roles, wire numbers and gates.
 
 It needs ``go`` to download the modules, and neither a build nor a server. The same modules give the same bytes.
+Afterwards, ``from_checkouts.py`` adds the version that gates.toml names under ``[from-checkouts]``.
 Exit status 1: a gate has changed its default and has no class in ``gates.toml``. Nothing is written then.
-Example: ``python -m tools.api_data --with v1.38.0`` lists what a new version needs.
+Example: ``python -m tools.api_data --with v1.39.0`` lists what a new version needs.
 """
 
 import argparse
@@ -15,13 +16,12 @@ from pathlib import Path
 from typing import Any
 
 from tools.api_data import gates, resources, roles, wire
-from tools.api_data.definitions import Types, Union, referenced
+from tools.api_data.definitions import Types, Union, referenced, with_routes
 from tools.api_data.go_types import read_structs
 from tools.api_data.modules import Upstream, download, is_stable
 
 DATA = Path(__file__).resolve().parents[2] / "kubesim" / "api" / "data"
 SETTINGS = Path(__file__).with_name("gates.toml")
-CONTAINER, MAIN_CONTAINER = "io.k8s.api.core.v1.Container", "io.k8s.api.core.v1.Container of the main list"
 
 
 def main(arguments: list[str]) -> int:
@@ -33,13 +33,19 @@ def main(arguments: list[str]) -> int:
     settings = tomllib.loads(SETTINGS.read_text(encoding="utf-8"))
     versions = [download(tag) for tag in (*settings["releases"], *options.tags)]
     defaults = gates.merged({upstream.minor: gates.read_defaults(upstream) for upstream in versions})
-    if complaints := gates.complaints(defaults, settings):
+    later_gates = settings["from-checkouts"]["new-gates"]
+    if complaints := gates.complaints(defaults, settings, later_gates):
         print(*complaints, f"Class each in {SETTINGS.name} as {', '.join(gates.CLASSES)}.", sep="\n", file=sys.stderr)
         return 1
-    for name, value in make_files(versions, defaults, settings).items():
-        text = json.dumps(value, separators=(",", ":"), sort_keys=True).encode()
-        (options.output / f"{name}.json.gz").write_bytes(gzip.compress(text, 9, mtime=0))
+    write_files(make_files(versions, defaults, settings), options.output)
     return 0
+
+
+def write_files(files: Mapping[str, Any], folder: Path) -> None:
+    """Write each data file."""
+    for name, value in files.items():
+        text = json.dumps(value, separators=(",", ":"), sort_keys=True).encode()
+        (folder / f"{name}.json.gz").write_bytes(gzip.compress(text, 9, mtime=0))
 
 
 def make_files(versions: Sequence[Upstream], defaults: gates.Defaults, settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -57,15 +63,10 @@ def make_files(versions: Sequence[Upstream], defaults: gates.Defaults, settings:
         for inner in filter(None, map(referenced, node.get("properties", {}).values())):
             if inner not in union.definitions:
                 raise SystemExit(f"a served type refers to {inner}; add its package to embedded-packages in gates.toml")
-    routes = union.routes_to(history)
-    # Only outside ``initContainers`` does a container's ``restartPolicy`` need a gate, so those containers get rules of their own.
-    history[MAIN_CONTAINER] = history[CONTAINER] | {"restartPolicy": {"gates": ["ContainerRestartRules"]}}
-    routes[MAIN_CONTAINER] = routes[CONTAINER]
-    routes["io.k8s.api.core.v1.PodSpec"]["containers"] = MAIN_CONTAINER
     oldest_first = sorted(versions, key=lambda upstream: upstream.minor)
     return {
         "schema": union.schema(),
-        "field-history": {"fields": history, "routes": routes},
+        "field-history": with_routes(history, union.schema()),
         "go-fields": union.go_fields(),
         "documentation": union.documentation(),
         "resources": rows,

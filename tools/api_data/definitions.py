@@ -1,6 +1,6 @@
 """Merge the OpenAPI definitions of several versions into one compact schema. ``kubesim/api/schema.py`` explains its type codes."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from tools.api_data.go_types import GoField, Structs
@@ -15,6 +15,7 @@ SPECIAL_TYPES = {
 FORMATS = {"date-time": "t", "byte": "y", "int64": "l"}
 SCALARS = {"string": "s", "integer": "i", "boolean": "b", "number": "n", "object": "o", "": "*"}
 EXTENSIONS = {"list-type": "list", "list-map-keys": "keys", "map-type": "map", "patch-strategy": "patch", "patch-merge-key": "key"}
+CONTAINER, MAIN_CONTAINER = "io.k8s.api.core.v1.Container", "io.k8s.api.core.v1.Container of the main list"
 
 
 class Types(NamedTuple):
@@ -117,17 +118,24 @@ class Union:
                     history.setdefault(name, {})[field] = entry
         return history
 
-    def routes_to(self, targets: Collection[str]) -> Node:
-        """Return, for each definition, the fields through which one of the ``targets`` can be reached, with their own definitions."""
-        routes: Node = {}
-        count = -1
-        while count < (count := sum(map(len, routes.values()))):  # until a pass finds nothing new
-            for name, node in self.definitions.items():
-                for field, child in node.get("properties", {}).items():
-                    inner = referenced(child)
-                    if inner in targets or inner in routes:
-                        routes.setdefault(name, {})[field] = f"m{inner}" if "additionalProperties" in child else inner
-        return routes
+
+def with_routes(history: Node, schema: Node) -> Node:
+    """Return the file ``field-history``: the history, and for each definition the fields that lead to one with a history."""
+    routes: Node = {}
+    count = -1
+    while count < (count := sum(map(len, routes.values()))):  # until a pass finds nothing new
+        for name, definition in schema.items():
+            for field, compact in definition.get("fields", {}).items():
+                code = compact["type"] if isinstance(compact, dict) else compact
+                container, item = code if isinstance(code, list) else ("a", code)
+                inner = item[1:] if isinstance(item, str) else ""
+                if inner in history or inner in routes:
+                    routes.setdefault(name, {})[field] = f"m{inner}" if container == "m" else inner
+    # Only outside ``initContainers`` does a container's ``restartPolicy`` need a gate, so those containers get rules of their own.
+    main_rules = history[CONTAINER] | {"restartPolicy": {"gates": ["ContainerRestartRules"]}}
+    routes[MAIN_CONTAINER] = routes[CONTAINER]
+    routes["io.k8s.api.core.v1.PodSpec"]["containers"] = MAIN_CONTAINER
+    return {"fields": history | {MAIN_CONTAINER: main_rules}, "routes": routes}
 
 
 def referenced(node: Node) -> str:

@@ -1,6 +1,6 @@
 """Read upstream's feature gates, and hold them against the classes in ``gates.toml``."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import yaml
@@ -39,7 +39,7 @@ def class_of(name: str, classes: Mapping[str, Any]) -> str:
     return next((each for each in CLASSES if name in classes[each]), "")
 
 
-def complaints(defaults: Defaults, classes: Mapping[str, Any]) -> list[str]:
+def complaints(defaults: Defaults, classes: Mapping[str, Any], later_gates: Sequence[str] = ()) -> list[str]:
     """Name each gate whose default differs between the versions and that has no class, and each mistake in the classes."""
     found = []
     for name, by_minor in defaults.items():
@@ -48,7 +48,7 @@ def complaints(defaults: Defaults, classes: Mapping[str, Any]) -> list[str]:
         if changes and not class_of(name, classes):
             found.append(f"{name} turns {'off' if by_minor[oldest] else 'on'} in 1.{changes[0]}, and has no class")
     classed = [name for each in CLASSES for name in classes[each]]
-    found += [f"{name} is no gate of any version" for name in classed if name not in defaults]
+    found += [f"{name} is no gate of any version" for name in classed if name not in defaults and name not in later_gates]
     found += [f"{name} has two classes" for name in dict.fromkeys(classed) if classed.count(name) > 1]
     return found
 

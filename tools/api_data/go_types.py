@@ -9,7 +9,8 @@ from tools.api_data.modules import Upstream
 
 STRUCT = re.compile(r"^type (\w+) struct \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 FIELD = re.compile(r'\t(?:[A-Z]\w*\s+)?(?P<pointer>\*?)(?P<type>[\w.\[\]*]+)\s+`.*?json:"(?P<tag>[^"]*)"')
-GATE = re.compile(r"\s*// \+featureGate=([\w,]+)")
+COMMENT = re.compile(r"\s*// ?(.*)")
+GATE = re.compile(r"\+featureGate=([\w,]+)")
 ENUM = re.compile(r"^// \+(?:k8s:)?enum\s*\n(?://.*\n|\n)*type (\w+) string", re.MULTILINE)
 CONSTANT = re.compile(r'^(?:\t|const )\w+\s+(\w+)\s*= "(.*?)"', re.MULTILINE)
 
@@ -23,6 +24,7 @@ class GoField(NamedTuple):
     omits_zero: bool
     gates: tuple[str, ...]
     values: tuple[str, ...] = ()  # of an enumeration
+    comments: tuple[str, ...] = ()  # the lines above the field, without their slashes
 
 
 Structs = dict[str, dict[str, GoField]]  # by the name of the OpenAPI definition, then by the JSON name of the field
@@ -61,15 +63,14 @@ def _enums_of(source: str) -> dict[str, tuple[str, ...]]:
 
 def _declared_fields(body: str) -> Iterator[tuple[str, GoField]]:
     """Yield the fields in the body of a struct, with their JSON names. An embedded struct has none."""
-    gates: list[str] = []
+    comments: list[str] = []
     for line in body.splitlines():
-        if mark := GATE.match(line):
-            gates += mark[1].split(",")
+        if comment := COMMENT.match(line):
+            comments.append(comment[1])
         elif declared := FIELD.match(line):
             name, *options = declared["tag"].split(",")
+            gates = tuple(gate for mark in map(GATE.match, comments) if mark for gate in mark[1].split(","))
+            field = GoField(declared["type"], bool(declared["pointer"]), "omitempty" in options, "omitzero" in options, gates)
             if name != "-":
-                yield (
-                    name,
-                    GoField(declared["type"], bool(declared["pointer"]), "omitempty" in options, "omitzero" in options, tuple(gates)),
-                )
-            gates = []
+                yield name, field._replace(comments=tuple(comments))
+            comments = []

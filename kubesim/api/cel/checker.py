@@ -50,14 +50,14 @@ class Checked(NamedTuple):
     names: frozenset[str]  # the variables that it references
 
 
-def check(source: str, variables: Scope, fields: Fields, allows_bind_macro: bool = False) -> Checked:
+def check(source: str, variables: Scope, fields: Fields, is_device_selector: bool = False) -> Checked:
     """Parse and type-check an expression. Raises CompileError with every error.
 
-    ``fields(type, name)`` returns the type of an object's field, or None. ``allows_bind_macro`` allows ``cel.bind``, as in device
-    selectors.
+    ``fields(type, name)`` returns the type of an object's field, or None. ``is_device_selector`` allows ``cel.bind`` and
+    ``includes``.
     """
     root = parse(source)
-    checker = _Checker(source, fields, allows_bind_macro)
+    checker = _Checker(source, fields, is_device_selector)
     type_ = checker.type_of(root, dict(variables))
     if not checker.errors:
         checker.errors += [CompileError(source, *each) for call in checker.calls for each in literal_errors(call, checker.types)]
@@ -75,8 +75,8 @@ def _combine_errors(errors: Sequence[CompileError]) -> CompileError:
 
 
 class _Checker:
-    def __init__(self, source: str, fields: Fields, allows_bind_macro: bool) -> None:
-        self._allows_bind_macro = allows_bind_macro
+    def __init__(self, source: str, fields: Fields, is_device_selector: bool) -> None:
+        self._is_device_selector = is_device_selector
         self._enclosing_format_calls = 0  # inside the arguments of format(), a list may mix types
         self.calls: list[Node] = []
         self._source = source
@@ -214,7 +214,7 @@ class _Checker:
 
     def _bind(self, node: Node, names: Scope) -> Type:
         name, value, body = node.parts
-        if not self._allows_bind_macro and name != SORT_BY_VARIABLE:  # the sortBy macro may always bind its hidden variable
+        if not self._is_device_selector and name != SORT_BY_VARIABLE:  # the sortBy macro may always bind its hidden variable
             return self._fail(node, "undeclared reference to 'bind' (in container '')")
         return self.type_of(body, {**names, name: self.type_of(value, names)})
 
@@ -232,7 +232,8 @@ class _Checker:
             self._fail(written_receiver, f"undeclared reference to '{function.partition('.')[0]}' (in container '')")
             return self._fail(node, f"undeclared reference to '{written_name}' (in container '')")
         overloads_by_name = METHOD_OVERLOADS if receiver is not None else FUNCTION_OVERLOADS
-        if function not in FUNCTION_OVERLOADS and function not in METHOD_OVERLOADS:
+        is_declared = function in FUNCTION_OVERLOADS or function in METHOD_OVERLOADS
+        if not is_declared or (function == "includes" and not self._is_device_selector):
             return self._fail(node, f"undeclared reference to '{function}' (in container '')")
         if ERROR in argument_types:
             return ERROR

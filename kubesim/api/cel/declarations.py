@@ -61,6 +61,7 @@ matches: matches (string, string) bool
 .startsWith: starts_with_string (string, string) bool
 .size: bytes_size (bytes) int; list_size (list(A)) int; map_size (map(A, B)) int; string_size (string) int
 .charAt: string_char_at_int (string, int) string
+.includes: list_includes_dyn_dyn (dyn, dyn) bool
 .indexOf: string_index_of_string (string, string) int; string_index_of_string_int (string, string, int) int; \
 list_a_index_of_int (list(A), A) int
 .lastIndexOf: string_last_index_of_string (string, string) int; string_last_index_of_string_int (string, string, int) int; \

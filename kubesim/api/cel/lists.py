@@ -119,7 +119,8 @@ def _includes(values: list[Any], value: Any) -> bool:
 FUNCTIONS["sets.contains"] = lambda values, others: all(_includes(values, other) for other in others)
 FUNCTIONS["sets.intersects"] = lambda values, others: any(_includes(values, other) for other in others)
 FUNCTIONS["sets.equivalent"] = lambda left, right: all(_includes(left, v) for v in right) and all(_includes(right, v) for v in left)
-METHODS["includes"] = _includes  # for device attributes that are lists
+# A selector need not know whether a device's attribute is a list.
+METHODS["includes"] = lambda target, value: _includes(target if isinstance(target, list) else [target], value)
 
 # An ``Optional`` stores its content in the tuple ``values``, which has one item or is empty. ``NONE`` is the empty one.
 ZEROS = (Duration(0), Timestamp(TIME_NS_MIN))  # CEL's zero values that are true in Python

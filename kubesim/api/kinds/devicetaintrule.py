@@ -5,7 +5,7 @@ Upstream: pkg/apis/resource/validation/validation.go, pkg/registry/resource/devi
 
 from collections.abc import Sequence
 
-from kubesim.api import names
+from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Strategy
 from kubesim.api.kinds.parts.checks import driver_name_errors, required_field_errors
@@ -53,6 +53,10 @@ def _validate(rule: Object) -> Sequence[FieldError]:
         errs += pool_name_errors(selector["pool"], "spec.deviceSelector.pool")
     if "device" in selector:
         errs += required_field_errors(selector, "spec.deviceSelector", "device", names.check_dns_label)
+    if selector.get("all") is False:
+        errs.append(field.invalid("spec.deviceSelector.all", False, "must not be equal to false"))
+    if "all" in selector:
+        errs += [field.forbidden(f"spec.deviceSelector.{name}", "may not be set when all is set") for name in selector if name != "all"]
     return errs + taint_errors(get_in(rule, "spec", "taint") or {}, "spec.taint")
 
 

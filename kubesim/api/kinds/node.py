@@ -9,7 +9,7 @@ from kubesim.api import conditions, field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell, text_cell
-from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, items_with_paths, syntax_errors
+from kubesim.api.kinds.parts.checks import duplicate_key_errors, each_item_errors, enum_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, with_defaults, without_key
@@ -19,6 +19,7 @@ from kubesim.api.kinds.parts.table import NONE, UNKNOWN
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
+POLICY_OWNERS_MAX = 20
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _NODE_INFO_FIELDS = (
     "machineID",
@@ -71,7 +72,16 @@ def _validate(node: Object) -> Sequence[FieldError]:
     spec = node.get("spec") or {}
     if taints := spec.get("taints"):
         errs += _cached_taint_errors(taints)
+    if policy := spec.get("podPreemptionPolicy"):
+        errs += _preemption_policy_errors(policy.get("disableResizePreemption") or ())
     return errs + _cidr_errors(spec.get("podCIDRs") or ()) + _status_errors(node)
+
+
+def _preemption_policy_errors(owners: Sequence[str]) -> list[FieldError]:
+    path = "spec.podPreemptionPolicy.disableResizePreemption"
+    if len(owners) > POLICY_OWNERS_MAX:
+        return [field.too_many(path, len(owners), POLICY_OWNERS_MAX)]
+    return duplicate_key_errors(owners, path) + each_item_errors(owners, path, syntax_errors, names.check_qualified_name)
 
 
 def _cidr_errors(cidrs: Sequence[str]) -> list[FieldError]:

@@ -14,7 +14,9 @@ from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import (
     driver_name_errors,
     duplicate_key_errors,
+    each_item_errors,
     enum_field_errors,
+    present_field_errors,
     required_field_errors,
     syntax_errors,
 )
@@ -27,8 +29,10 @@ from kubesim.types import Object
 
 DEVICES_MAX = 128
 ATTRIBUTES_AND_CAPACITIES_MAX = 32
+ATTRIBUTE_VALUES_MAX = 48
 TAINTS_MAX = 16
 VALUE_SIZE_MAX = 64
+_LIST_TYPES = frozenset(("bools", "ints", "strings", "versions"))
 _NODE_SELECTION_FIELDS = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 _NUMBER, _PRERELEASE_ID = r"(0|[1-9]\d*)", r"(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)"
 _SEMVER = re.compile(
@@ -65,10 +69,14 @@ def _validate(slice_: Object) -> Sequence[FieldError]:
         errs.append(field.invalid("spec.pool.generation", pool["generation"], "must be greater than or equal to zero"))
     errs += _node_selection_errors(spec)
     devices = spec.get("devices") or ()
-    has_taints_or_counters = any(device.get("taints") or device.get("consumesCounters") for device in devices)
-    size_max = DEVICES_MAX // 2 if has_taints_or_counters else DEVICES_MAX
+    size_max = DEVICES_MAX // 2 if any(map(_has_advanced_feature, devices)) else DEVICES_MAX
     errs += list_item_errors(devices, "spec.devices", _device_errors, size_max)
     return errs + duplicate_key_errors([device.get("name", "") for device in devices], "spec.devices")
+
+
+def _has_advanced_feature(device: Object) -> bool:
+    has_list = any(not _LIST_TYPES.isdisjoint(value) for value in (device.get("attributes") or {}).values())
+    return bool(has_list or device.get("taints") or device.get("consumesCounters"))
 
 
 def _node_selection_errors(spec: Object) -> list[FieldError]:
@@ -104,13 +112,15 @@ def _device_errors(device: Object, path: str) -> list[FieldError]:
     if len(attributes) + len(capacity) > ATTRIBUTES_AND_CAPACITIES_MAX:
         detail = f"the total number of attributes and capacities must not exceed {ATTRIBUTES_AND_CAPACITIES_MAX}"
         errs.append(field.invalid(path, len(attributes) + len(capacity), detail))
+    value_count = sum(sum(len(value[kind]) for kind in _LIST_TYPES if value.get(kind)) or 1 for value in attributes.values())
+    if value_count > ATTRIBUTE_VALUES_MAX:
+        errs.append(field.invalid(path, value_count, f"the total number of attribute values must not exceed {ATTRIBUTE_VALUES_MAX}"))
     for name, value in sorted(attributes.items()):
         at = f"{path}.attributes[{name}]"
         errs += qualified_name_errors(name, at)
-        if isinstance(value.get("string"), str) and len(value["string"]) > VALUE_SIZE_MAX:
-            errs.append(field.too_long(f"{at}.string", VALUE_SIZE_MAX))
-        if isinstance(value.get("version"), str) and not _SEMVER.match(value["version"]):
-            errs.append(field.invalid(f"{at}.version", value["version"], "must be a string compatible with semver.org spec 2.0.0"))
+        for kind, validate in (("string", _string_errors), ("version", _version_errors)):
+            errs += present_field_errors(value, at, kind, validate)
+            errs += each_item_errors(value.get(f"{kind}s") or (), f"{at}.{kind}s", validate)
         if len([part for part in value.values() if part is not None]) != 1:
             error_value = as_struct(value, "io.k8s.api.resource.v1.DeviceAttribute") if value else ""
             errs.append(field.invalid(at, error_value, "exactly one value must be specified"))
@@ -119,6 +129,14 @@ def _device_errors(device: Object, path: str) -> list[FieldError]:
         if value.get("requestPolicy") is not None and not device.get("allowMultipleAllocations"):
             errs.append(field.forbidden(f"{path}.capacity[{name}].requestPolicy", "allowMultipleAllocations must be true"))
     return errs + list_item_errors(device.get("taints") or (), f"{path}.taints", taint_errors, TAINTS_MAX)
+
+
+def _string_errors(text: str, path: str) -> list[FieldError]:
+    return [field.too_long(path, VALUE_SIZE_MAX)] if len(text) > VALUE_SIZE_MAX else []
+
+
+def _version_errors(text: str, path: str) -> list[FieldError]:
+    return [] if _SEMVER.match(text) else [field.invalid(path, text, "must be a string compatible with semver.org spec 2.0.0")]
 
 
 def taint_errors(taint: Object, path: str) -> list[FieldError]:

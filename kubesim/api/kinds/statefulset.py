@@ -42,7 +42,7 @@ from kubesim.api.kinds.parts.workload import (
 from kubesim.api.release import Release
 from kubesim.types import Object
 
-ROLLING_UPDATE, ON_DELETE = "RollingUpdate", "OnDelete"
+ROLLING_UPDATE, ON_DELETE, RECREATE = "RollingUpdate", "OnDelete", "Recreate"
 ORDERED_READY, PARALLEL = "OrderedReady", "Parallel"
 _SPEC_DEFAULTS = {"replicas": 1, "podManagementPolicy": ORDERED_READY, "revisionHistoryLimit": 10, "updateStrategy": {}}
 _RETENTION_DEFAULTS = {"whenDeleted": "Retain", "whenScaled": "Retain"}
@@ -102,16 +102,26 @@ def _prepare_status(new: Object, old: Object) -> Object:
     return with_field_defaults(prepared, "status", {"replicas": 0, "availableReplicas": 0})
 
 
-def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
+def _unknown_strategy_error(strategy: Object, has_recreate: bool) -> FieldError:
+    choices = f"'{ROLLING_UPDATE}', '{ON_DELETE}', or '{RECREATE}'" if has_recreate else f"'{ROLLING_UPDATE}' or '{ON_DELETE}'"
+    return field.invalid("spec.updateStrategy", as_struct(strategy, "io.k8s.api.apps.v1.StatefulSetUpdateStrategy"), f"must be {choices}")
+
+
+def _new_recreate_errors(spec: Object, old_spec: Object, has_recreate: bool) -> list[FieldError]:
+    """Without its feature gate, only a StatefulSet that already has the strategy Recreate may keep it."""
+    is_new = get_in(spec, "updateStrategy", "type") == RECREATE != get_in(old_spec, "updateStrategy", "type")
+    return [_unknown_strategy_error(spec["updateStrategy"], has_recreate)] if is_new and not has_recreate else []
+
+
+def _strategy_errors(strategy: Object, path: str, has_recreate: bool) -> list[FieldError]:
     rolling, type_ = strategy.get("rollingUpdate"), strategy.get("type")
-    if type_ == ON_DELETE:
+    if type_ in (ON_DELETE, RECREATE):
         if rolling is None:
             return []
         error_value = {"Partition": rolling.get("partition"), "MaxUnavailable": rolling.get("maxUnavailable")}
         return [field.invalid(f"{path}.rollingUpdate", error_value, "only allowed for updateStrategy 'RollingUpdate'")]
     if type_ != ROLLING_UPDATE:
-        error_value = as_struct(strategy, "io.k8s.api.apps.v1.StatefulSetUpdateStrategy")
-        return [field.invalid(path, error_value, f"must be '{ROLLING_UPDATE}' or '{ON_DELETE}'")] if type_ else [field.required(path)]
+        return [_unknown_strategy_error(strategy, has_recreate) if type_ else field.required(path)]
     errs = negative_fields_errors(rolling or {}, f"{path}.rollingUpdate", "partition")
     unavailable = (rolling or {}).get("maxUnavailable")
     if unavailable is not None:
@@ -123,13 +133,13 @@ def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
     return errs
 
 
-def _spec_errors(spec: Object) -> list[FieldError]:
+def _spec_errors(spec: Object, has_recreate: bool) -> list[FieldError]:
     errs: list[FieldError] = []
     policy = spec.get("podManagementPolicy", "")
     if policy not in (ORDERED_READY, PARALLEL):
         detail = f"must be '{ORDERED_READY}' or '{PARALLEL}'"
         errs.append(field.invalid("spec.podManagementPolicy", policy, detail) if policy else field.required("spec.podManagementPolicy"))
-    errs += _strategy_errors(spec.get("updateStrategy") or {}, "spec.updateStrategy")
+    errs += _strategy_errors(spec.get("updateStrategy") or {}, "spec.updateStrategy", has_recreate)
     for name, choice in (spec.get("persistentVolumeClaimRetentionPolicy") or {}).items():
         errs += enum_errors(choice, f"spec.persistentVolumeClaimRetentionPolicy.{name}", ("Retain", "Delete"))
     errs += negative_fields_errors(spec, "spec", "replicas", "minReadySeconds")
@@ -150,22 +160,22 @@ def _pod_errors(spec: Object) -> list[FieldError]:
     return pod_template_errors({"spec": pod_spec}, "spec.template")
 
 
-def _validate(stateful_set: Object) -> Sequence[FieldError]:
-    return metadata_errors(stateful_set, check=names.check_dns_label) + _spec_errors(stateful_set["spec"])
+def _validate(stateful_set: Object, has_recreate: bool = False) -> Sequence[FieldError]:
+    return metadata_errors(stateful_set, check=names.check_dns_label) + _spec_errors(stateful_set["spec"], has_recreate)
 
 
-def _validate_create(stateful_set: Object) -> Sequence[FieldError]:
+def _validate_create(stateful_set: Object, has_recreate: bool = False) -> Sequence[FieldError]:
     """Validate the immutable fields, which upstream checks only on create, and the spec of the Pods."""
     spec = stateful_set["spec"]
-    errs = optional_field_errors(spec, "spec", "serviceName", names.check_dns_label)
+    errs = _new_recreate_errors(spec, {}, has_recreate) + optional_field_errors(spec, "spec", "serviceName", names.check_dns_label)
     for index, template in enumerate(spec.get("volumeClaimTemplates") or ()):
         errs += claim_spec_errors(template.get("spec") or {}, f"spec.volumeClaimTemplates[{index}].spec")
     return errs + _pod_errors(spec)
 
 
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
+def _validate_update(new: Object, old: Object, has_recreate: bool = False) -> Sequence[FieldError]:
     before, after = old["spec"], new["spec"]
+    errs = metadata_update_errors(new, old) + _new_recreate_errors(after, before, has_recreate)
     changed = [name for name in {**before, **after} if before.get(name) != after.get(name)]
     if "template" in changed and not _pod_errors(before):  # a StatefulSet that is already invalid may be updated
         errs += _pod_errors(after)
@@ -204,4 +214,12 @@ def _default_with_max_unavailable(stateful_set: Object) -> Object:
 
 
 def strategy_in(release: Release) -> Strategy:
-    return replace(STRATEGY, default=_default_with_max_unavailable) if release.has("MaxUnavailableStatefulSet") else STRATEGY
+    strategy = replace(STRATEGY, default=_default_with_max_unavailable) if release.has("MaxUnavailableStatefulSet") else STRATEGY
+    if not release.has("StatefulSetRecreateStrategy"):
+        return strategy
+    return replace(
+        strategy,
+        validate=partial(_validate, has_recreate=True),
+        validate_create=partial(_validate_create, has_recreate=True),
+        validate_update=partial(_validate_update, has_recreate=True),
+    )

@@ -19,7 +19,7 @@ from kubesim.api.kinds.parts.checks import (
 )
 from kubesim.api.kinds.parts.env_validation import env_errors
 from kubesim.api.kinds.parts.mount_validation import mounts_errors
-from kubesim.api.kinds.parts.probe_validation import probes_errors
+from kubesim.api.kinds.parts.probe_validation import probes_errors, stop_signal_errors
 from kubesim.api.kinds.parts.resource_validation import requirements_errors
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
@@ -57,6 +57,7 @@ class _PodContext(NamedTuple):
     grace_seconds: int | None
     restart_policy: str
     has_host_users: bool
+    os: Object | None
 
 
 # For each list of containers (by identity), the Pod context in which it last passed validation, as a list of zero or one items.
@@ -68,7 +69,7 @@ def containers_errors(spec: Object, path: str, volumes: Volumes) -> list[FieldEr
     """Validate all containers of a Pod spec at ``path``."""
     claims = frozenset(claim.get("name", "") for claim in spec["resourceClaims"]) if spec.get("resourceClaims") else _NO_CLAIMS
     grace_seconds, policy = spec.get("terminationGracePeriodSeconds"), spec.get("restartPolicy", "Always")
-    pod = _PodContext(volumes, claims, grace_seconds, policy, spec.get("hostUsers") is not False)
+    pod = _PodContext(volumes, claims, grace_seconds, policy, spec.get("hostUsers") is not False, spec.get("os"))
     containers = spec.get("containers") or []
     errs = [] if containers else [field.required(f"{path}.containers")]
     cache_slot = _last_valid_context(containers)
@@ -90,7 +91,7 @@ def _regular_container_errors(containers: Sequence[Object], path: str, pod: _Pod
         errs += _common_errors(container, at, pod)
         errs += duplicate_errors(container.get("name", ""), f"{at}.name", seen)
         if not container.keys().isdisjoint(_HOOK_AND_PROBE_FIELDS):
-            errs += probes_errors(container, at, pod.grace_seconds)
+            errs += probes_errors(container, at, pod.grace_seconds) + stop_signal_errors(container, at, pod.os)
         if "restartPolicy" in container or "restartPolicyRules" in container:
             errs += _restart_errors(container, at)
     return errs + _host_port_conflicts(containers, path)
@@ -109,7 +110,7 @@ def _init_container_errors(containers: Sequence[Object], path: str, pod: _PodCon
             used_names.add(name)
         errs += _host_port_conflicts([container], path)
         if is_sidecar:
-            errs += probes_errors(container, at, pod.grace_seconds)
+            errs += probes_errors(container, at, pod.grace_seconds) + stop_signal_errors(container, at, pod.os)
         else:
             errs += [
                 field.forbidden(f"{at}.{field_name}", _NOT_FOR_INIT)

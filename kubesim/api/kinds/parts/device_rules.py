@@ -55,7 +55,7 @@ def _expression_errors(text: str, at: str) -> Sequence[FieldError]:
         return _DEVICE_FIELD_TYPES.get(name) if owner == _DEVICE else None
 
     try:
-        result_type = check(text, {"device": _DEVICE}, field_type, allows_bind_macro=True).type
+        result_type = check(text, {"device": _DEVICE}, field_type, is_device_selector=True).type
     except CompileError as error:
         return [field.invalid(at, text, f"compilation failed: {error}")]
     return [] if result_type in (BOOL, DYN) else [field.invalid(at, text, f"must evaluate to bool or the unknown type, not {result_type}")]

@@ -1,8 +1,9 @@
 """Validation of probes and lifecycle hooks. Upstream: validateProbe and validateHandler."""
 
-from kubesim.api import field, names
+from kubesim.api import field, names, schema
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import (
+    enum_errors,
     enum_field_errors,
     missing_fields_errors,
     negative_fields_errors,
@@ -34,12 +35,35 @@ def _handler_errors(handler: Object, path: str, allowed: tuple[str, ...], grace_
         errs += enum_field_errors(value, at, "scheme", ("HTTP", "HTTPS"))
         for header in value.get("httpHeaders") or ():
             errs += syntax_errors(header.get("name") or "", f"{at}.httpHeaders", names.check_header_name)
+        errs += _protocol_errors(value, at)
     if name in ("tcpSocket", "grpc"):
         errs += port_errors(value.get("port"), f"{at}.port")
+    if name == "grpc":
+        errs += enum_field_errors(value, at, "mode", ("Plaintext", "TLS"))
     if name == "sleep" and grace_seconds is not None and not 0 <= (value.get("seconds") or 0) <= grace_seconds:
         detail = f"must be non-negative and less than terminationGracePeriodSeconds ({grace_seconds})"
         errs.append(field.invalid(at, value.get("seconds") or 0, detail))
     return errs + [field.forbidden(f"{path}.{name}", "may not specify more than 1 handler type") for name in handlers_set[1:]]
+
+
+def _protocol_errors(http_get: Object, path: str) -> list[FieldError]:
+    if http_get.get("protocol") != "HTTP2":
+        return enum_field_errors(http_get, path, "protocol", ("HTTP1", "HTTP2"))
+    if http_get.get("scheme") != "HTTP":
+        return [field.invalid(f"{path}.protocol", "HTTP2", "is only supported with HTTP (H2C)")]
+    return [field.invalid(f"{path}.host", http_get["host"], 'must be empty when `protocol` is "HTTP2"')] if http_get.get("host") else []
+
+
+def stop_signal_errors(container: Object, path: str, os: Object | None) -> list[FieldError]:
+    """Validate a container's ``stopSignal`` for the ``os`` of its Pod."""
+    signal = (container.get("lifecycle") or {}).get("stopSignal")
+    if signal is None:
+        return []
+    at = f"{path}.lifecycle.stopSignal"
+    if os is None:
+        return [field.forbidden(at, "may not be set for containers with empty `spec.os.name`")]
+    supported = {"linux": schema.values_of("io.k8s.api.core.v1.Lifecycle", "stopSignal"), "windows": ("SIGKILL", "SIGTERM")}
+    return enum_errors(signal, at, supported[os["name"]]) if os.get("name") in supported else []
 
 
 def _probe_errors(probe: Object, path: str) -> list[FieldError]:

@@ -26,6 +26,7 @@ from kubesim.api.kinds.parts.checks import (
     required_field_errors,
     required_syntax_errors,
     token_lifetime_errors,
+    user_or_group_id_errors,
 )
 from kubesim.api.kinds.parts.claim import claim_template_errors
 from kubesim.api.kinds.parts.env_validation import FILE_PATHS, field_ref_errors, resource_ref_errors
@@ -95,8 +96,11 @@ def source_errors(name: str, source: Object, path: str, *, is_persistent: bool =
 
 
 def _mode_errors(source: Object, path: str, name: str = "defaultMode") -> list[FieldError]:
+    """Validate the mode of a file or the default mode of a volume, and the user that goes with it."""
     mode = source.get(name)
-    return [] if mode is None or 0 <= mode <= 0o777 else [field.invalid(f"{path}.{name}", mode, MODE_RANGE_MESSAGE)]
+    errs = [] if mode is None or 0 <= mode <= 0o777 else [field.invalid(f"{path}.{name}", mode, MODE_RANGE_MESSAGE)]
+    user_field = "user" if name == "mode" else "defaultUser"
+    return errs + present_field_errors(source, path, user_field, user_or_group_id_errors)
 
 
 def _range_errors(source: Object, path: str, field_name: str, minimum_in_message: int = 0) -> list[FieldError]:
@@ -128,9 +132,12 @@ def _file_errors(item: Object, path: str) -> list[FieldError]:
 
 def _empty_dir_errors(source: Object, path: str) -> list[FieldError]:
     limit = source.get("sizeLimit")
+    errs = []
     if limit is not None and quantity.parse(limit).nanos < 0:
-        return [field.forbidden(f"{path}.sizeLimit", "SizeLimit field must be a valid resource quantity")]
-    return []
+        errs.append(field.forbidden(f"{path}.sizeLimit", "SizeLimit field must be a valid resource quantity"))
+    if not 0 <= (source.get("mode") or 0) <= 0o1777:
+        errs.append(field.invalid(f"{path}.mode", source["mode"], "must be a number between 0 and 01777 (octal), both inclusive"))
+    return errs
 
 
 def _host_path_errors(source: Object, path: str) -> list[FieldError]:
@@ -291,6 +298,7 @@ def _projected_errors(source: Object, path: str) -> list[FieldError]:
         projections_set = [name for name in _PROJECTIONS if projection.get(name) is not None]
         for name in projections_set:
             errs += _projection_errors(name, projection[name], f"{at}.{name}", path, used_paths)
+            errs += present_field_errors(projection[name], f"{at}.{name}", "user", user_or_group_id_errors)
         if len(projections_set) > 1:
             errs.append(field.forbidden(at, "may not specify more than 1 volume type per source"))
     return errs
