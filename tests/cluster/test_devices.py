@@ -99,7 +99,6 @@ def test_a_selector_that_fails_keeps_no_cluster_busy_and_is_tried_when_the_devic
 WARNINGS = {
     "bindingConditions of its devices (and 1 more like it)": ([slice_of("node-1", CONDITIONAL), slice_of("node-2", CONDITIONAL)], []),
     "nodeAllocatableResourceMappings": ([slice_of("node-1", device("a", nodeAllocatableResourceMappings={"cpu": {}}))], []),
-    "a list as one value": ([slice_of("node-1", {"name": "a", "attributes": {"numa": {"ints": [0, 1]}}})], []),
     "there is no such node": ([slice_of("gone", A)], []),
     "nodeName bypasses the scheduler": ([], workload(request(), nodeName="node-1")),
 }

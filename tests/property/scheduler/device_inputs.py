@@ -56,6 +56,8 @@ class DeviceInputs(FieldDraws):
         """Return a device without its name and place."""
         rng = self.rng
         attributes = {name: rng.choice(values) for name, values in ATTRIBUTES.items() if not self.has("no attribute", 3)}
+        if self.has("lists"):
+            attributes[ROOT] = rng.choice([{"strings": rng.sample(["pci0", "pci1", "pci2", "1"], rng.randint(1, 3))}, {"ints": [0, 1]}])
         if self.has("qualified name"):
             attributes = {name if "/" in name else f"{GPU}/{name}": value for name, value in attributes.items()}
         memory = {"value": rng.choice(["4Gi", "8Gi"]), "requestPolicy": self.has("requestPolicy") and rng.choice(POLICIES)}

@@ -22,6 +22,7 @@ CHANGES = {
 THEMES = {
     "selectors": ["selectors", "class selectors", "other class", "no attribute", "other driver", "qualified name"],
     "constraints": ["count", "requests", "matchAttribute", "distinctAttribute"],
+    "lists": ["lists", "count", "requests", "matchAttribute", "distinctAttribute"],
     "alternatives": ["firstAvailable", "requests", "config", "class config", "count", "two claims"],
     "all": ["All", "adminAccess", "flaw", "split", "two claims"],
     "admin": ["adminAccess", "requests", "two claims", "count"],

@@ -11,6 +11,7 @@ CEL is not evaluated: ``SELECTORS`` has the meaning of each expression that the 
 """
 
 from collections import Counter, defaultdict
+from itertools import combinations
 from typing import NamedTuple
 
 from tests.property.scheduler import plain_manifests as read
@@ -58,6 +59,12 @@ class Device(NamedTuple):
 
     def gibibytes(self):
         return amount(self.qualified("capacity").get(f"{GPU}/memory", {"value": "0"})["value"]) // 2**30
+
+
+def value_set(attribute):
+    """Return the values of an attribute with their types, as a constraint sees them."""
+    ((kind, found),) = attribute.items()
+    return {(kind.removesuffix("s"), each) for each in (found if isinstance(found, list) else [found])}
 
 
 _OWN = f'device.attributes["{GPU}"]'
@@ -344,8 +351,12 @@ class Search:
                 each.device for each in picks if each.request.claim == position and each.request.is_among(constraint.get("requests"))
             ]
             values = [each.qualified("attributes").get(name) for each in devices]
-            value_count = min(len(values), 1) if "matchAttribute" in constraint else len(values)
-            if None in values or len(set(map(repr, values))) != value_count:
+            if None in values:
+                return False
+            sets = list(map(value_set, values))
+            if "matchAttribute" in constraint and sets and not set.intersection(*sets):
+                return False
+            if "distinctAttribute" in constraint and any(first & second for first, second in combinations(sets, 2)):
                 return False
         return True
 

@@ -56,6 +56,8 @@ def _result(claim: Object, assignment: Assignment, device: Device) -> Object:
         result["tolerations"] = request.body["tolerations"]
     if not device.obj.keys().isdisjoint(COPIED_FIELDS):
         result |= {field: device.obj[field] for field in COPIED_FIELDS if device.obj.get(field)}
+    if device.slice_.get("skipNodeOperations"):
+        result["skipNodeOperations"] = device.slice_["skipNodeOperations"]
     if assignment.share is not None:
         result["shareID"] = share_id(claim, request.name, device)
         result["consumedCapacity"] = as_quantities(device, assignment.share)

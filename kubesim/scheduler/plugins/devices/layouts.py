@@ -7,7 +7,7 @@ with a bit for each position.
 
 from collections.abc import Hashable, Iterable, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubesim.api import quantity
 from kubesim.api.memo import evict_if_full
@@ -17,8 +17,15 @@ from kubesim.scheduler.plugins.devices.slices import DeviceError, NodePool, Pool
 from kubesim.types import ReadOnlyObject
 
 SEARCHED_FIELDS = ("capacity", "allowMultipleAllocations", "taints", "consumesCounters")  # of a device, beside its attributes
-NO_VALUE = repr(None)
 SELECTIONS_MAX = 64  # of one layout; shrinks to 1
+
+
+class Groups(NamedTuple):
+    """The devices of a layout by one attribute, which may be a list of values."""
+
+    with_attribute: int
+    equal: list[int]  # for each device, the set of those with the same values
+    holders: list[list[int]]  # for each device and each of its values, the set of the devices that have this value
 
 
 class Layout:
@@ -45,7 +52,7 @@ class Layout:
         self.shared = set_of(map(is_shared, self.devices))
         self.partitions = set_of(device.obj.get("consumesCounters") for device in self.devices)
         self.tainted = set_of(not is_tolerated(device, ()) for device in self.devices)
-        self._groups: dict[str, tuple[int, list[int]]] = {}
+        self._groups: dict[str, Groups] = {}
         self._selections: dict[bytes, tuple[int, int]] = {}
 
     def selected_by(self, selectors: Sequence[ReadOnlyObject]) -> tuple[int, int]:
@@ -62,14 +69,17 @@ class Layout:
             self._selections[key] = matching, failing
         return self._selections[key]
 
-    def groups_by(self, name: str) -> tuple[int, list[int]]:
-        """Return the set of the devices that have an attribute, and for each device the set of those with the same value of it."""
+    def groups_by(self, name: str) -> Groups:
+        """Group the devices by an attribute."""
         if name not in self._groups:
-            values = [value for pool in self.pools for value in _values_in(pool, name)]
-            sets = dict.fromkeys([NO_VALUE, *values], 0)
-            for position, value in enumerate(values):
-                sets[value] |= 1 << position
-            self._groups[name] = ~sets[NO_VALUE], [sets[value] for value in values]
+            values = [own for pool in self.pools for own in _values_in(pool, name)]
+            equal = dict.fromkeys([(), *values], 0)
+            holders = {value: 0 for own in values for value in own}
+            for position, own in enumerate(values):
+                equal[own] |= 1 << position
+                for value in own:
+                    holders[value] |= 1 << position
+            self._groups[name] = Groups(~equal[()], [equal[own] for own in values], [[holders[each] for each in own] for own in values])
         return self._groups[name]
 
     @cached_property
@@ -143,29 +153,37 @@ class Layouts:
     def of(self, pools: Sequence[NodePool]) -> Layout:
         """Return the layout of a node's pools."""
         key: list[Hashable] = []
-        numbers = {NO_VALUE: 0}  # a constraint sees only which values are equal, so they are numbered by their first appearance
+        numbers: dict[str, int] = {}  # a constraint sees only which values are equal, so they are numbered by their first appearance
         for pool, reached in pools:
             if pool not in self._described:
-                self._described[pool] = self._shape_of(pool), [value for name in self._constrained for value in _values_in(pool, name)]
+                constrained = [own for name in self._constrained for own in _values_in(pool, name)]
+                self._described[pool] = self._shape_of(pool, list(map(len, constrained))), [value for own in constrained for value in own]
             shape, values = self._described[pool]
             key += (shape, reached, *[numbers.setdefault(value, len(numbers)) for value in values])
         whole_key = tuple(key)
         return self._layouts.get(whole_key) or self._layouts.setdefault(whole_key, Layout(pools))
 
-    def _shape_of(self, pool: Pool) -> bytes:
-        """Return all that a search reads of a pool, except for the attributes of constraints."""
+    def _shape_of(self, pool: Pool, value_counts: list[int]) -> bytes:
+        """Return all that a search reads of a pool. Of the attributes of constraints, that is only how many values each has."""
         attributes = [obj.get("attributes") or {} for obj in pool.objs]
         selected = attributes if ALL_ATTRIBUTES in self._selected else [[each.get(key) for each in attributes] for key in self._selected]
         fields = [[obj.get(field) for obj in pool.objs] for field in SEARCHED_FIELDS]
         counters = [spec.get("sharedCounters") for spec in pool.slices]
         rule_taints = [device.rule_taints for device in pool.devices] if pool.rules else None
         has_repeated_name = len(pool.positions) < len(pool.objs)
-        shape = as_key((pool.driver, pool.is_complete, has_repeated_name, selected, fields, counters, rule_taints))
+        shape = as_key((pool.driver, pool.is_complete, has_repeated_name, selected, fields, counters, rule_taints, value_counts))
         return self._shapes.setdefault(shape, shape)
 
 
-def _values_in(pool: Pool, name: str) -> list[str]:
-    """Return each device's value of an attribute. One in the driver's domain may be published without the domain."""
+def _values_in(pool: Pool, name: str) -> list[tuple[str, ...]]:
+    """Return each device's values of an attribute. One in the driver's domain may be published without the domain."""
     short_name = name.removeprefix(f"{pool.driver}/")
     attributes = [obj.get("attributes") or {} for obj in pool.objs]
-    return [repr(each.get(name) or each.get(short_name)) for each in attributes]
+    return [_typed_values(each.get(name) or each.get(short_name) or {}) for each in attributes]
+
+
+def _typed_values(attribute: ReadOnlyObject) -> tuple[str, ...]:
+    """To a constraint, ``{"int": 1}`` is the same as ``{"ints": [1]}``, and differs from ``{"string": "1"}``."""
+    for kind, found in attribute.items():
+        return tuple(f"{kind[:-1]} {each}" for each in found) if isinstance(found, list) else (f"{kind} {found}",)
+    return ()

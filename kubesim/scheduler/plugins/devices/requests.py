@@ -27,6 +27,10 @@ class Constraint(NamedTuple):
     claim_index: int
     requests: Sequence[str]
 
+    def applies_to(self, request: "DeviceRequest") -> bool:
+        """Whether the devices of a request must meet the constraint."""
+        return self.claim_index == request.claim_index and request.is_named_in(self.requests)
+
 
 class DeviceRequest:
     """A request of the claim number ``claim_index``, or one of its sub-requests. Raises DeviceError.
@@ -122,8 +126,7 @@ class Option:
     def __init__(self, request: DeviceRequest, layout: Layout, constraints: Sequence[Constraint]) -> None:
         self.request, self._layout = request, layout
         self._shares: dict[int, Amounts | None] = {}
-        of_claim = [(index, each) for index, each in enumerate(constraints) if each.claim_index == request.claim_index]
-        self.constraints = [index for index, each in of_claim if request.is_named_in(each.requests)]
+        self.constraints = [index for index, each in enumerate(constraints) if each.applies_to(request)]
         of_class, class_failing = layout.selected_by(request.class_spec.get("selectors") or ())
         matching, failing = layout.selected_by(request.body.get("selectors") or ())
         self.failing = class_failing | (of_class & failing)
@@ -188,7 +191,7 @@ class Match:
             for each in self._all_options:
                 unique |= each.failing | (each.selected if each.request.takes_all else 0)  # their order decides about errors
                 alike &= each.suitable if each.suitable & bit else ~each.suitable
-            for _, same_values in self.groups:
-                alike &= same_values[position]
+            for groups in self.groups:
+                alike &= groups.equal[position]
             self._alike[position] = bit if bit & unique else alike & ~unique
         return self._alike[position]

@@ -11,7 +11,9 @@ A set of devices is an integer with a bit for each position of the layout. A neg
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
 
+from functools import reduce
 from itertools import groupby
+from operator import or_
 from typing import NamedTuple
 
 from kubesim.scheduler.plugins.devices.capacity import Amounts, fits
@@ -43,7 +45,7 @@ class Search:
         self._chosen_counts = [0] * match.claims.claim_count
         self._taken = [0] * match.claims.claim_count  # the devices of each claim that are not shared
         self._busy = usage.exclusive  # those of all claims, of this Pod or another
-        self._allowed = [with_attribute for with_attribute, _ in match.groups]  # the devices that each constraint still allows
+        self._allowed = [each.with_attribute for each in match.groups]  # the devices that each constraint still allows
         self._shares = {position: [dict(amounts)] for position, amounts in usage.shares}
         self._counters_left: list[list[int]] | None = None  # computed for the first partition
 
@@ -192,8 +194,13 @@ class Search:
             if not allowed[index] >> position & 1:  # only a request for ``All`` tries such a device
                 device_id = self._layout.devices[position].id
                 raise option.request.error(f"cannot add device {device_id} because a claim constraint would not be satisfied")
-            same_value = self._match.groups[index][1][position]
-            allowed[index] &= same_value if self._match.claims.constraints[index].is_match else ~same_value
+            constraint = self._match.claims.constraints[index]
+            holders = self._match.groups[index].holders[position]
+            if constraint.is_match and len(holders) > 1:  # a value of a list counts only if all earlier devices have it too
+                earlier = [each.position for each in self._chosen if constraint.applies_to(each.request)]
+                holders = [devices for devices in holders if all(devices >> each & 1 for each in earlier)]
+            overlapping = reduce(or_, holders, 0)
+            allowed[index] &= overlapping if constraint.is_match else ~overlapping
 
 
 def score_of(chosen: list[Assignment]) -> int:

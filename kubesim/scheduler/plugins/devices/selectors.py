@@ -145,6 +145,8 @@ def _by_domain(values: ReadOnlyObject, driver: str) -> _ByDomain:
 
 def _attribute_value(value: ReadOnlyObject) -> Any:
     kind, found = next(iter(value.items()))
+    if kind == "versions":
+        return list(map(_version, found))
     return _version(found) if kind == "version" else found
 
 
