@@ -15,6 +15,7 @@ from kubesim.api.conditions import set_condition
 from kubesim.api.crd import paths
 from kubesim.api.meta import controller_of, generation_of, is_terminating, key_of
 from kubesim.api.quantity import scaled_value
+from kubesim.api.release import Release
 from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import update_status
 from kubesim.client.informer import triggered_by
@@ -50,6 +51,13 @@ def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterabl
     return (affected_keys[0], f"{MULTI_PDB_POD}{key_of(pod)}") if pod is not None else affected_keys[:1]
 
 
+@triggered_by(BUDGET_MEMBERS)
+def pod_to_all_budgets(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """Also enqueue the Pod's other PDBs, and those that its labels have left."""
+    index = view.derived(BudgetMembers)
+    return dict.fromkeys((*pod_to_budget(view, old, new), *index.affected_keys, *index.stale_keys))
+
+
 class DisruptionController(ControllerBase):
     """Reconciles PodDisruptionBudgets by ``namespace/name``."""
 
@@ -68,6 +76,11 @@ class DisruptionController(ControllerBase):
     def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
         # PDB uid -> its expectedPods as exported from a real cluster. It is used if the Pods' owners are absent or not simulated.
         self._dumped_counts = dumped_counts or {}
+
+    def configure(self, release: Release) -> None:
+        """Choose which PDBs a Pod wakes."""
+        if release.has("PodsWakeAllBudgets"):
+            self.watches = {**self.watches, "pods": pod_to_all_budgets}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Recompute a PDB's status. O(owners of its Pods + Pods that are being evicted)."""

@@ -54,7 +54,7 @@ class BudgetMembers:
     ``affected_keys`` lists the PDBs that the latest Pod event affected. If there are any, ``on_pod`` sets the bit BUDGET_MEMBERS on the
     event, which makes the informer call the disruption controller's event handler next.
 
-    As upstream, a Pod whose new labels no longer match a PDB does not enqueue that PDB. The PDB is then in ``stale_keys`` until its next
+    Before 1.38, a Pod whose new labels no longer match a PDB does not enqueue that PDB. The PDB is then in ``stale_keys`` until its next
     sync, which any change of one of its other Pods causes.
     """
 
@@ -110,6 +110,7 @@ class BudgetMembers:
             for budget in old_budgets:
                 if budget not in self.affected_keys:
                     self.stale_keys[budget] = None
+                    self._pods.changed |= BUDGET_MEMBERS
         if self.affected_keys:
             self._pods.changed |= BUDGET_MEMBERS
 

@@ -76,6 +76,7 @@ class HorizontalController(ControllerBase):
     batch_period_ns = PERIOD_NS
     back_off_ns = (PERIOD_NS, PERIOD_NS)
     scales_to_zero = False
+    counts_overhead = True
 
     def __init__(self) -> None:
         self.usage = Usage()
@@ -90,8 +91,9 @@ class HorizontalController(ControllerBase):
         }
 
     def configure(self, release: Release) -> None:
-        """Note whether an HPA may scale to zero, and back."""
+        """Note whether an HPA may scale to zero, and whether a Pod's overhead adds to its Pod-level requests."""
         self.scales_to_zero = release.has("HPAScaleToZero")
+        self.counts_overhead = not release.has("HPAIgnoresOverhead")
 
     def custom_resource_mapper(self, resource: str) -> Mapper:
         """Watch every custom resource, since its CRD may have a scale subresource, or get one later."""

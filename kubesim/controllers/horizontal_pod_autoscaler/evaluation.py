@@ -240,7 +240,9 @@ class Evaluation:
         else:
             samples = self.samples(name, source.get("container"), pods)
             if samples:
-                return PodsEstimate(source, pods, samples, current, tolerances(self.spec), self.now_ns)
+                return PodsEstimate(
+                    source, pods, samples, current, tolerances(self.spec), self.now_ns, counts_overhead=self.controller.counts_overhead
+                )
         raise MetricUnavailable(resource_metric_error(name, self.view) if is_resource else custom_metric_error(metric, namespace))
 
     def total(self, metric: str, described: Object | None) -> Callable[[], int] | None:

@@ -40,8 +40,19 @@ class PodsEstimate:
     ``source`` is the metric's entry in the HorizontalPodAutoscaler's spec, and ``current`` is the current replica count.
     """
 
-    def __init__(self, source: Object, pods: Sequence[Object], samples: Samples, current: int, tolerances: Tolerances, now_ns: int) -> None:
+    def __init__(
+        self,
+        source: Object,
+        pods: Sequence[Object],
+        samples: Samples,
+        current: int,
+        tolerances: Tolerances,
+        now_ns: int,
+        *,
+        counts_overhead: bool = True,
+    ) -> None:
         self._resource = source.get("name", "")
+        self._counts_overhead = counts_overhead
         self._current = current
         self._tolerances = tolerances
         measured, unready, unsampled = _group_pods(pods, samples, self._resource == "cpu", now_ns)
@@ -66,7 +77,7 @@ class PodsEstimate:
 
     def _weight(self, pod: Object, container: str) -> int:
         """Return a Pod's share of the denominator: its request for a utilization target, or 1 for an average value."""
-        return _request(pod, self._resource, container) if self._is_utilization else 1
+        return _request(pod, self._resource, container, self._counts_overhead) if self._is_utilization else 1
 
     def _assumed_busy_usage(self, weight: int) -> int:
         """Return the usage that is assumed for a Pod without a sample when scaling down."""
@@ -173,14 +184,14 @@ def _is_warming_up(pod: Object, now_ns: int) -> bool:
     return now_ns < start_ns + CPU_INITIALIZATION_NS or ready_since_ns(pod) < start_ns + READINESS_DELAY_NS
 
 
-def _request(pod: Object, resource: str, container: str) -> int:
+def _request(pod: Object, resource: str, container: str, counts_overhead: bool) -> int:
     """Return a Pod's request for ``resource`` in milli-units. Raises MetricUnavailable if it has none.
 
     If ``container`` is given, this is that container's request. Otherwise it is the pod-level request, or else the sum over all containers.
     """
     name = pod["metadata"]["name"]
     if not container and any(map(resources.is_pod_level, resources.quantities_of(pod["spec"], "requests"))):
-        pod_requests = resources.pod_requests(pod["spec"])
+        pod_requests = resources.pod_requests(pod["spec"] if counts_overhead else {**pod["spec"], "overhead": {}})
         if resource not in pod_requests:
             raise MetricUnavailable(f"missing pod-level request for {resource} in Pod {name}")
         return in_thousandths(resource, pod_requests[resource])

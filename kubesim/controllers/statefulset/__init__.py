@@ -18,8 +18,9 @@ Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, 
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from kubesim.api.conditions import get_condition, set_condition
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import generation_of, is_terminating
+from kubesim.api.meta import generation_of, is_terminating, key_of
 from kubesim.api.release import Release
 from kubesim.apiserver.requests import delete, update, update_status
 from kubesim.client.owners import adopt_request, release_request
@@ -45,6 +46,7 @@ from kubesim.controllers.manager.contract import (
     ControllerBase,
     Indexes,
     Mapper,
+    RecordEvent,
     Requeue,
     Result,
     View,
@@ -65,17 +67,19 @@ from kubesim.controllers.statefulset.claims import (
 from kubesim.controllers.statefulset.plan import Plan, plan
 from kubesim.controllers.statefulset.pod_index import PodIndex
 from kubesim.controllers.statefulset.pods import (
+    Features,
     available_in_ns,
     first_ordinal,
     identity_matches,
     new_pod,
-    ordinal_of,
+    ordinal_in,
     pod_state_of,
     replicas_of,
     revision_of,
     storage_matches,
 )
 from kubesim.controllers.statefulset.rounds import Rounds
+from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
 RESOURCE = "statefulsets.apps"
@@ -99,21 +103,26 @@ class StatefulSetController(ControllerBase):
 
     def __init__(self) -> None:
         self._revision_cache = CurrentRevisionCache()
-        self._has_max_unavailable = False
-        self._completes_on_delete = False
+        self._features = Features()
 
     def configure(self, release: Release) -> None:
-        """Note whether a rolling update follows ``maxUnavailable``, and whether an update with ``OnDelete`` ever completes."""
-        self._has_max_unavailable = release.has("MaxUnavailableStatefulSet")
-        self._completes_on_delete = release.has("OnDeleteCompletesUpdate")
+        """Note what differs between the versions."""
+        self._features = Features(
+            has_max_unavailable=release.has("MaxUnavailableStatefulSet"),
+            limits_above_partition=release.has("MaxUnavailableAbovePartition"),
+            completes_on_delete=release.has("OnDeleteCompletesUpdate"),
+            has_recreate=release.has("StatefulSetRecreateStrategy"),
+            scales_down_first=release.has("ParallelScalesDownFirst"),
+            has_exact_ordinals=release.has("ExactOrdinals"),
+        )
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a StatefulSet. O(Pods that have changed or need action)."""
         stateful_set = view.get(RESOURCE, key)
         if stateful_set is None:
             return DONE
-        pod_index = _pod_index_of(stateful_set, view)
-        ownership_changes = _adopt_and_release(stateful_set, pod_index, view)
+        pod_index = _pod_index_of(stateful_set, view, self._features)
+        ownership_changes = _adopt_and_release(stateful_set, pod_index, view, self._features)
         if ownership_changes:
             return Result(ownership_changes)
         if is_terminating(stateful_set) and revision_adoptions(stateful_set, view):
@@ -130,7 +139,7 @@ class StatefulSetController(ControllerBase):
             revisions.append(update_revision)
         elif update_revision is not revisions[-1]:
             return Result([update(REVISIONS, {**update_revision, "revision": next_number(revisions)}), Requeue(delay_ns=0)])
-        return _Sync(stateful_set, revisions, pod_index, view, now_ns).result(self._has_max_unavailable, self._completes_on_delete)
+        return _Sync(stateful_set, revisions, pod_index, view, now_ns).result(self._features)
 
 
 def _new_update_revision(stateful_set: Object, revisions: Sequence[Object]) -> Object:
@@ -138,7 +147,7 @@ def _new_update_revision(stateful_set: Object, revisions: Sequence[Object]) -> O
     return new_revision(stateful_set, next_number(revisions), collisions, stateful_set["metadata"].get("annotations"))
 
 
-def _pod_index_of(stateful_set: Object, view: View) -> PodIndex:
+def _pod_index_of(stateful_set: Object, view: View, features: Features) -> PodIndex:
     """Return the index of a StatefulSet's Pods, updated with the Pod changes since the last sync."""
     group = view.derived(OwnedPods).group(stateful_set["metadata"]["uid"])
     if group is None:
@@ -146,17 +155,17 @@ def _pod_index_of(stateful_set: Object, view: View) -> PodIndex:
     pod_index: PodIndex = group.pod_index or PodIndex(stateful_set)
     group.pod_index = pod_index
     pod_index.follow_spec(stateful_set)
-    pod_index.update(group.take_changes(), view)
+    pod_index.update(group.take_changes(), view, features.has_exact_ordinals)
     return pod_index
 
 
-def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) -> list[Action]:
+def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View, features: Features) -> list[Action]:
     """Adopt and release Pods and revisions. Before adopting, check with an uncached GET that the StatefulSet still exists."""
     metadata = stateful_set["metadata"]
     namespace = metadata["namespace"]
     selector = selector_of(stateful_set)
     orphans = view.derived(OwnedPods).orphans_matching(namespace, selector)
-    candidates = [pod for pod in orphans if ordinal_of(stateful_set, pod) >= 0]
+    candidates = [pod for pod in orphans if ordinal_in(pod["metadata"]["name"], metadata["name"], features.has_exact_ordinals) >= 0]
     # Add the owned Pods that no longer match the selector, which must be released.
     candidates += cached_pods(view, pod_index.mismatched)
     ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
@@ -183,29 +192,47 @@ class _Sync:
         self.wait_ns: int | None = None  # the delay until the next ready Pod becomes available; set by ``compute_status``
         self.checked: list[int] = []  # the ordinals whose PVCs the plan has found to need nothing
 
-    def result(self, has_max_unavailable: bool, completes_on_delete: bool) -> Result:
+    def result(self, features: Features) -> Result:
         """Return the actions for PVCs, Pods, the status and the revision history."""
         status = self.compute_status()
-        if completes_on_delete or (self.stateful_set["spec"].get("updateStrategy") or {}).get("type") == "RollingUpdate":
-            complete_update(self.stateful_set, status)
+        strategy = (self.stateful_set["spec"].get("updateStrategy") or {}).get("type")
+        is_complete = (features.completes_on_delete or strategy != "OnDelete") and complete_update(self.stateful_set, status)
         if is_terminating(self.stateful_set):
             return Result(self.status_update(status), self.wait_ns)
+        if strategy == "Recreate" and not features.has_recreate:
+            name = key_of(self.stateful_set)
+            text = f"statefulset {name} uses Recreate strategy but feature gate StatefulSetRecreateStrategy is disabled"
+            return Result([RecordEvent(self.stateful_set, "Warning", "UnknownStrategy", text), *self.status_update(status)], self.wait_ns)
         revision = self.update_revision["metadata"]["name"]
-        pod_plan = plan(self.stateful_set, self.pod_index, revision, self.now_ns, self.is_consistent, self.may_create, has_max_unavailable)
+        pod_plan = plan(self.stateful_set, self.pod_index, revision, self.now_ns, self.is_consistent, self.may_create, features)
+        if strategy == "Recreate":
+            self.report_recreation(status, pod_plan, is_complete)
         for ordinal in self.checked:
             self.pod_index.set_checked(ordinal)
             self.view.derived(ClaimChanges).listen(self.stateful_set, ordinal, partial(self.pod_index.set_unchecked, ordinal))
-        actions = self.plan_requests(pod_plan, status)
+        actions = self.plan_requests(pod_plan, status, features)
         if not actions:
             actions = [*self.status_update(status), *self.trim_history(status)]
         waits = [wait for wait in (pod_plan.requeue_ns, self.wait_ns) if wait]
         return Result(actions, min(waits) if waits else None)
 
-    def plan_requests(self, pod_plan: Plan, status: Object) -> list[Action]:
+    def report_recreation(self, status: Object, pod_plan: Plan, is_complete: bool) -> None:
+        """Set the condition Progressing of the strategy Recreate in ``status``. Only a set that has been updated has it."""
+        is_updating = pod_plan.is_recreating or self.current_revision is not self.update_revision
+        if is_complete and (is_updating or get_condition(self.stateful_set, "Progressing")):
+            state = {"status": "False", "reason": "RecreateCompleted", "message": "All pods recreated successfully"}
+        elif is_updating:
+            message = "Deleting old revision pods" if pod_plan.is_recreating else "Waiting for new-revision pods to be created"
+            state = {"status": "True", "reason": "RecreateInProgress", "message": message}
+        else:
+            return
+        status["conditions"] = set_condition(status.get("conditions"), {"type": "Progressing", **state}, format_time(self.now_ns))
+
+    def plan_requests(self, pod_plan: Plan, status: Object, features: Features) -> list[Action]:
         """Return the plan's requests, followed by a status update whether they succeed or fail."""
         if not (pod_plan.create or pod_plan.delete or pod_plan.pending or pod_plan.repair):
             return []
-        rounds = Rounds(self.stateful_set, pod_plan, self.view, self.new_pod)
+        rounds = Rounds(self.stateful_set, pod_plan, self.view, self.new_pod, features.scales_down_first)
 
         def after(error: ApiError | None) -> Sequence[Action]:
             if error is not None or rounds.has_failed:
@@ -292,13 +319,15 @@ class _Sync:
 OMITTED_ZEROS = frozenset(("readyReplicas", "currentReplicas", "updatedReplicas"))  # status fields that are left out when they are 0
 
 
-def complete_update(stateful_set: Object, status: Object) -> None:
-    """If an update has left all Pods updated and ready, make the update revision the current one. Modifies ``status``."""
+def complete_update(stateful_set: Object, status: Object) -> bool:
+    """Return whether all Pods are updated and ready. If so, make the update revision the current one in ``status``."""
     desired = replicas_of(stateful_set)
     counts = [status.get(field, 0) for field in ("updatedReplicas", "readyReplicas", "replicas")]
-    if all(count == desired for count in counts):
+    is_complete = all(count == desired for count in counts)
+    if is_complete:
         status["currentReplicas"] = status.get("updatedReplicas", 0)
         status["currentRevision"] = status["updateRevision"]
+    return is_complete
 
 
 CONTROLLER = StatefulSetController

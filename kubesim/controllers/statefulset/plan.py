@@ -12,8 +12,10 @@ With OrderedReady, planning stops at the first Pod that needs action or is unava
 Without the feature gate MaxUnavailableStatefulSet, one outdated Pod is replaced, whatever its state, once all Pods above it are updated
 and available. With it, outdated Pods that are unavailable are replaced at once, and others while fewer than ``maxUnavailable`` are.
 
+With the strategy Recreate, the three steps wait until all outdated Pods are gone, and these are deleted at once.
+
 Upstream: pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet, processReplica, processCondemned,
-updateStatefulSetAfterInvariantEstablished).
+updateStatefulSetAfterInvariantEstablished, recreateDeleteAndWait).
 """
 
 from bisect import bisect_left, bisect_right
@@ -25,7 +27,7 @@ from typing import NamedTuple
 
 from kubesim.api.kinds.parts.counts import scaled
 from kubesim.controllers.statefulset.pod_index import PodIndex
-from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, available_in_ns, first_ordinal, pod_state_of, replicas_of
+from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, Features, available_in_ns, first_ordinal, pod_state_of, replicas_of
 from kubesim.types import Object
 
 
@@ -38,6 +40,7 @@ class Plan(NamedTuple):
     repair: list[Object]  # Pods whose identity label, volumes or PVC owner references are wrong
     requeue_ns: int | None  # the delay until a Pod has been ready for ``minReadySeconds``
     update_count: int = 0  # how many Pods at the end of ``delete`` a rolling update is replacing
+    is_recreating: bool = False  # whether the strategy Recreate waits for outdated Pods to go
 
 
 class _Planner:
@@ -151,35 +154,53 @@ class _Planner:
         first_unavailable = index.pods[min(unavailable)] if unavailable else None
         return any(self.process_condemned(index.pods[ordinal], first_unavailable) for ordinal in self.condemned(index.ordinals))
 
-    def run(self, update_revision: str, has_max_unavailable: bool) -> Plan:
+    def recreation(self, update_revision: str) -> Plan | None:
+        """Return the plan that deletes all outdated Pods, or None if all are gone."""
+        index = self.pod_index
+        outdated = sorted(chain(*(ordinals for revision, ordinals in index.by_revision.items() if revision != update_revision)))
+        unhealthy = (pod_state_of(index.pods[ordinal]) for ordinal in index.unhealthy)  # these include the terminating ones
+        if not outdated and not any(each.phase and each.revision != update_revision for each in unhealthy):
+            return None
+        in_order = chain(_between(outdated, self.start, self.end), self.condemned(outdated))
+        return self.plan._replace(delete=[index.pods[ordinal] for ordinal in in_order], is_recreating=True)
+
+    def run(self, update_revision: str, features: Features) -> Plan:
         """Run the pass and return the plan."""
+        strategy = self.stateful_set["spec"].get("updateStrategy") or {}
+        if strategy.get("type") == "Recreate" and (recreation := self.recreation(update_revision)):
+            return recreation
         for ordinal in self.ordinals_to_visit():
             if self.process_replica(ordinal):
                 return self.finish()
         ordinals = self.pod_index.ordinals
         if ordinals and (ordinals[0] < self.start or ordinals[-1] >= self.end) and self.process_all_condemned():
             return self.finish()
-        strategy = self.stateful_set["spec"].get("updateStrategy") or {}
         outdated_lists = [ordinals for revision, ordinals in self.pod_index.by_revision.items() if revision != update_revision]
         if strategy.get("type") == "OnDelete" or not any(outdated_lists):
             return self.finish()
         rolling = strategy.get("rollingUpdate") or {}
         lowest = self.start + rolling.get("partition", 0)
         outdated = merge(*(_descending(ordinals, lowest, self.end) for ordinals in outdated_lists), reverse=True)
-        if has_max_unavailable:
-            chosen = self.within_budget(outdated, outdated_lists, lowest, rolling.get("maxUnavailable", 1))
+        if features.has_max_unavailable:
+            counted = range(min(lowest, self.end) if features.limits_above_partition else self.start, self.end)
+            chosen = self.within_budget(outdated, outdated_lists, lowest, counted, rolling.get("maxUnavailable", 1))
         else:
             chosen = [ordinal for ordinal in islice(outdated, 1) if self.are_available_above(ordinal)]
         updated = [pod for pod in map(self.pod_index.pods.__getitem__, chosen) if pod not in self.plan.delete]
         self.plan.delete.extend(updated)
         return self.finish(len(updated))
 
-    def within_budget(self, outdated: Iterator[int], outdated_lists: list[list[int]], lowest: int, max_unavailable: int | str) -> list[int]:
-        """Choose among the ``outdated`` ordinals, highest first: all that are unavailable, and then as many as may become so."""
-        index, replicas = self.pod_index, self.end - self.start
-        unavailable = {ordinal for ordinal in chain(index.unhealthy, self.waiting_ordinals()) if self.start <= ordinal < self.end}
-        missing_count = replicas - (bisect_left(index.ordinals, self.end) - bisect_left(index.ordinals, self.start))
-        budget = max(scaled(max_unavailable, replicas, round_up=False), 1) - len(unavailable) - missing_count
+    def within_budget(
+        self, outdated: Iterator[int], outdated_lists: list[list[int]], lowest: int, counted: range, limit: int | str
+    ) -> list[int]:
+        """Choose among the ``outdated`` ordinals, highest first: all that are unavailable, and then as many as may become so.
+
+        ``limit`` is ``maxUnavailable``, which applies to the ``counted`` ordinals.
+        """
+        index = self.pod_index
+        unavailable = {ordinal for ordinal in chain(index.unhealthy, self.waiting_ordinals()) if ordinal in counted}
+        missing_count = len(counted) - (bisect_left(index.ordinals, counted.stop) - bisect_left(index.ordinals, counted.start))
+        budget = max(scaled(limit, len(counted), round_up=False), 1) - len(unavailable) - missing_count
         updatable = [ordinal for ordinal in unavailable if ordinal >= lowest]
         broken = [ordinal for ordinals in outdated_lists for ordinal in updatable if _has(ordinals, ordinal)]
         available = (ordinal for ordinal in outdated if ordinal not in unavailable)
@@ -222,11 +243,11 @@ def plan(
     now_ns: int,
     is_consistent: Callable[[Object], bool],
     may_create: Callable[[int], bool],
-    has_max_unavailable: bool = False,
+    features: Features,
 ) -> Plan:
     """Plan the next changes to a StatefulSet's Pods.
 
     ``is_consistent(pod)`` checks a Pod's identity, volumes and PVC owners.
     ``may_create(ordinal)`` checks that no previous Pod still owns its PVCs.
     """
-    return _Planner(stateful_set, pod_index, now_ns, is_consistent, may_create).run(update_revision, has_max_unavailable)
+    return _Planner(stateful_set, pod_index, now_ns, is_consistent, may_create).run(update_revision, features)

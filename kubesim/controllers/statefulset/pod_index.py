@@ -13,7 +13,7 @@ from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.common.owned_pods import ready_since_ns
 from kubesim.controllers.manager.contract import View
 from kubesim.controllers.statefulset.claims import claim_rules
-from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, pod_state_of, split_pod_name
+from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, ordinal_in, pod_state_of
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object, OrderedSet
 
@@ -56,7 +56,7 @@ class PodIndex:
         self.created: int = 0  # number of Pods that have a phase
         self.by_revision: dict[str, list[int]] = {}  # revision name -> its Pods that have a phase and are not terminating
 
-    def update(self, keys: Iterable[str], view: View) -> None:
+    def update(self, keys: Iterable[str], view: View, has_exact_ordinals: bool = False) -> None:
         """Refresh these Pods from the cache."""
         for key in keys:
             pod = view.get("pods", key)
@@ -66,10 +66,9 @@ class PodIndex:
                 self.mismatched.pop(key, None)
             else:
                 self.mismatched[key] = None
-            set_name, ordinal = split_pod_name(key.rpartition("/")[2])
-            if set_name != self._set_name or ordinal < 0:
-                continue
-            self._replace(ordinal, pod)
+            ordinal = ordinal_in(key.rpartition("/")[2], self._set_name, has_exact_ordinals)
+            if ordinal >= 0:
+                self._replace(ordinal, pod)
 
     def _replace(self, ordinal: int, pod: Object | None) -> None:
         """An edit of a list moves all later entries, so only the lists that the Pod enters or leaves are touched."""

@@ -3,6 +3,8 @@
 Upstream: pkg/controller/statefulset/stateful_set_utils.go.
 """
 
+from typing import NamedTuple
+
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import phase_of
 from kubesim.controllers.common.owned_pods import is_ready, ready_since_ns
@@ -15,6 +17,17 @@ POD_STATE_CACHE_SIZE = 16_384
 ORDINAL_DIGITS_MAX = 10
 TERMINAL_PHASES = ("Failed", "Succeeded")
 NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
+
+
+class Features(NamedTuple):
+    """What differs between the versions of Kubernetes."""
+
+    has_max_unavailable: bool = False
+    limits_above_partition: bool = False
+    completes_on_delete: bool = False
+    has_recreate: bool = False
+    scales_down_first: bool = False
+    has_exact_ordinals: bool = False
 
 
 def first_ordinal(stateful_set: Object) -> int:
@@ -62,6 +75,12 @@ def ordinal_of(stateful_set: Object, pod: Object) -> int:
     """Return the ordinal in a Pod's name, or -1 if the name is not ``<this set's name>-<ordinal>``."""
     pod_state = pod_state_of(pod)
     return pod_state.ordinal if pod_state.parent == stateful_set["metadata"]["name"] else -1
+
+
+def ordinal_in(pod_name: str, set_name: str, is_exact: bool) -> int:
+    """Like ``ordinal_of``, from the names. With ``is_exact``, "01" is no ordinal."""
+    parent, ordinal = split_pod_name(pod_name)
+    return ordinal if parent == set_name and not (is_exact and pod_name != f"{parent}-{ordinal}") else -1
 
 
 def revision_of(pod: Object) -> str:

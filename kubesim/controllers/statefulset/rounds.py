@@ -2,7 +2,8 @@
 
 The desired ordinals are handled in *rounds*. With OrderedReady, each ordinal is a round. With Parallel, the rounds are those of slow start:
 the first ordinal, the next two, the next four, and so on. Pods are scaled down or updated after the last round. A refused request ends the
-sync with its round. So if a quota refuses ``db-0``, the PVCs of ``db-1`` keep their owners, and no Pod is updated.
+sync with its round. So if a quota refuses ``db-0``, the PVCs of ``db-1`` keep their owners, and no Pod is updated. From Kubernetes 1.38,
+a Parallel StatefulSet scales down before the first round.
 
 Upstream: pkg/controller/statefulset (stateful_set_control.go, stateful_pod_control.go).
 """
@@ -32,7 +33,7 @@ from kubesim.types import Object
 class Rounds:
     """The requests of one sync. ``new_pod`` builds the Pod of an ordinal."""
 
-    def __init__(self, stateful_set: Object, plan: Plan, view: View, new_pod: Callable[[int], Object]) -> None:
+    def __init__(self, stateful_set: Object, plan: Plan, view: View, new_pod: Callable[[int], Object], scales_down_first: bool) -> None:
         self.stateful_set = stateful_set
         self.view = view
         self.new_pod = new_pod
@@ -40,15 +41,16 @@ class Rounds:
         self.has_failed = False  # whether a request was refused, or a PVC that a Pod needs is terminating
         # The work of the rounds, by ordinal.
         self.missing_ordinals = set(plan.create)
-        self.ended = _by_ordinal(filter(self.needs_replacement, plan.delete))
+        self.ended = {} if plan.is_recreating else _by_ordinal(filter(self.needs_replacement, plan.delete))
         self.pending = _by_ordinal(plan.pending) if templates_of(stateful_set) else {}
         self.inconsistent = _by_ordinal(filter(self.is_desired, plan.repair))
         # The work after the last round.
         self.inconsistent_condemned = [pod for pod in plan.repair if not self.is_desired(pod)]
-        self.deletes = [pod for pod in plan.delete if not self.needs_replacement(pod)]
+        self.deletes = [pod for pod in plan.delete if pod_state_of(pod).ordinal not in self.ended]
 
         ordinals = sorted({*self.missing_ordinals, *self.ended, *self.pending, *self.inconsistent})
         is_parallel = stateful_set["spec"].get("podManagementPolicy") == "Parallel"
+        self.scales_down_next = scales_down_first and is_parallel and not plan.is_recreating
         start = first_ordinal(stateful_set)
         # Upstream's slow start also counts the ordinals that need nothing.
         self.remaining_rounds = groupby(ordinals, key=lambda ordinal: (ordinal - start + 1).bit_length() if is_parallel else ordinal)
@@ -68,12 +70,22 @@ class Rounds:
         """
         if self.has_failed:
             return []
+        if self.scales_down_next:
+            self.scales_down_next = False
+            if actions := self.deletions([pod for pod in self.deletes if not self.is_desired(pod)]):
+                self.deletes = list(filter(self.is_desired, self.deletes))
+                self.inconsistent_condemned = []
+                return [*actions, Attempt((), after=lambda _: self.next_round())]
         for _, ordinals in self.remaining_rounds:
             if actions := self.round_actions(list(ordinals)):
                 return [*actions, Attempt((), after=lambda _: self.next_round())]
+        return self.deletions(self.deletes)
+
+    def deletions(self, pods: list[Object]) -> list[Action]:
+        """Give the PVCs of the condemned Pods their owners, and then delete some Pods."""
         actions = [request for pod in self.inconsistent_condemned for request in ownership_updates(self.stateful_set, pod, self.view)]
-        if self.deletes:
-            actions.append(RequestBatch([delete_pod_request(pod) for pod in self.deletes], on_response=self.after_pod_request))
+        if pods:
+            actions.append(RequestBatch([delete_pod_request(pod) for pod in pods], on_response=self.after_pod_request))
         return actions
 
     def round_actions(self, ordinals: list[int]) -> list[Action]:

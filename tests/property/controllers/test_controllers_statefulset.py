@@ -16,7 +16,7 @@ from kubesim.controllers.common.owned_pods import OwnedPods
 from kubesim.controllers.manager.view import Caches
 from kubesim.controllers.statefulset.plan import plan
 from kubesim.controllers.statefulset.pod_index import PodIndex
-from kubesim.controllers.statefulset.pods import available_in_ns, pod_state_of
+from kubesim.controllers.statefulset.pods import Features, available_in_ns, pod_state_of
 from kubesim.kernel import EPOCH_NS, SECOND, format_time
 from kubesim.testing import builders
 from kubesim.types import Object
@@ -141,7 +141,7 @@ def test_the_next_step_is_that_of_a_look_at_every_pod(spec: Any, revisions: Any,
         pod_index = group.pod_index = group.pod_index or PodIndex(stateful_set)
         pod_index.update(group.take_changes(), caches)
         has_gate = "maxUnavailable" in spec["updateStrategy"]["rollingUpdate"]
-        found = plan(stateful_set, pod_index, "new", NOW_NS, lambda pod: pod_state_of(pod).has_identity, lambda _: True, has_gate)
+        found = plan(stateful_set, pod_index, "new", NOW_NS, lambda pod: pod_state_of(pod).has_identity, lambda _: True, Features(has_gate))
         deleted, mended = ([pod["metadata"]["name"] for pod in pods] for pods in (found.delete, found.repair))
         members = {pod["metadata"]["name"]: pod for pod in informer.objects.values()}
         assert (found.create, deleted, mended) == plain_plan(spec, members)

@@ -33,9 +33,14 @@ class _Set:
         self.unavailable = [each for each in self.wanted if each not in available]
         self.condemned = sorted(each for each in self.pods if each not in self.wanted)
         self.is_ordered = spec.get("podManagementPolicy") != "Parallel"
-        self.is_rolling = field(spec, "updateStrategy", "type") != "OnDelete"
+        self.is_recreated = field(spec, "updateStrategy", "type") == "Recreate"
+        self.is_rolling = field(spec, "updateStrategy", "type") != "OnDelete" and not self.is_recreated
         self.partition = start + field(spec, "updateStrategy", "rollingUpdate", "partition", default=0)
         self.available = available
+
+    def awaited(self, state: State, owner: Object) -> list[int]:
+        """Return the ordinals of the outdated Pods, if the strategy Recreate waits for them to go."""
+        return [each for each, pod in self.pods.items() if self.is_recreated and hash_of(pod) != newest_hash(state, owner)]
 
     def has_turn(self, ordinal: int) -> bool:
         """Whether no lower ordinal holds this one up."""
@@ -76,6 +81,8 @@ def _creates_in_order(state: State, owner: Object, pod: Object) -> Problems:
         yield "has an ordinal that is not wanted"
     if not members.has_turn(ordinal):
         yield f"must wait until ordinal {members.unavailable[0]} is available"
+    if awaited := members.awaited(state, owner):
+        yield f"must wait until the outdated Pod of ordinal {awaited[0]} is gone"
     if members.is_rolling and field(owner, "spec", "updateStrategy", "rollingUpdate") is None:
         return  # the revision then depends on the status
     current = state.get(REVISIONS, field(owner, "status", "currentRevision", default=""), owner)
@@ -105,7 +112,7 @@ def _gives_an_identity(state: State, owner: Object, pod: Object) -> Problems:
 def _deletes_in_order(state: State, owner: Object, pod: Object) -> Problems:
     """Pods are scaled down and updated from the highest ordinal, and only while the others are available enough."""
     members, ordinal = _Set(state, owner), _ordinal(pod)
-    if ordinal in members.wanted and is_terminal(pod):
+    if (ordinal in members.wanted and is_terminal(pod)) or ordinal in members.awaited(state, owner):
         return
     if members.is_ordered and members.unavailable and not state.earlier:
         yield f"must stay until ordinal {members.unavailable[0]} is available"
@@ -124,8 +131,10 @@ def _update_problems(state: State, owner: Object, members: _Set, ordinal: int) -
             yield "must stay until all higher ordinals are updated and available"
     elif ordinal in members.available:
         limit = field(owner, "spec", "updateStrategy", "rollingUpdate", "maxUnavailable", default=1)
-        if len(members.unavailable) >= max(resolve_percent(limit, len(members.wanted), round_up=False), 1):
-            yield f"exceeds maxUnavailable, since the ordinals {members.unavailable} are unavailable"
+        counted = [each for each in members.wanted if each >= members.partition or not state.release.has("MaxUnavailableAbovePartition")]
+        unavailable = [each for each in members.unavailable if each in counted]
+        if len(unavailable) >= max(resolve_percent(limit, len(counted), round_up=False), 1):
+            yield f"exceeds maxUnavailable, since the ordinals {unavailable} are unavailable"
         if ordinal != outdated[-1]:
             yield f"must be updated after ordinal {outdated[-1]}"
 
@@ -136,6 +145,9 @@ def _has_gone_as_far_as_it_may(state: State, owner: Object) -> Problems:
     if meta.is_terminating(owner):
         return
     members = _Set(state, owner)
+    if awaited := members.awaited(state, owner):
+        yield from (f"keeps the outdated Pod of ordinal {each}" for each in awaited if not meta.is_terminating(members.pods[each]))
+        return
     for ordinal in filter(members.has_turn, members.unavailable):
         pod = members.pods.get(ordinal)
         if pod is None and not _may_wait_for_claim(state, owner, ordinal):
@@ -170,9 +182,11 @@ def _claim_owner_problems(owner: Object, pod: Object, claim: Object, is_wanted: 
 @checks.at_child(rules.IDENTITY, "delete")
 def _hands_claims_over_before_scaling_down(state: State, owner: Object, pod: Object) -> Problems:
     """Before a Pod is scaled down, its claims have the owners that the retention policy asks for."""
-    for name in _claim_names(owner, _ordinal(pod)):
-        claim = state.get(CLAIMS, name, owner)
-        if claim is not None and _ordinal(pod) not in _Set(state, owner).wanted:
+    members, ordinal = _Set(state, owner), _ordinal(pod)
+    if ordinal in members.wanted or ordinal in members.awaited(state, owner):  # as upstream, Recreate deletes a Pod without that step
+        return
+    for name in _claim_names(owner, ordinal):
+        if (claim := state.get(CLAIMS, name, owner)) is not None:
             yield from _claim_owner_problems(owner, pod, claim, is_wanted=False)
 
 
@@ -180,7 +194,7 @@ def _hands_claims_over_before_scaling_down(state: State, owner: Object, pod: Obj
 def _keeps_identities(state: State, owner: Object) -> Problems:
     """Once all Pods are available, each has its name label, and its claims have the owners that the retention policy asks for."""
     members = _Set(state, owner)
-    if members.unavailable or meta.is_terminating(owner):
+    if members.unavailable or members.awaited(state, owner) or meta.is_terminating(owner):
         return
     for ordinal in members.wanted:
         pod = members.pods[ordinal]
