@@ -123,7 +123,7 @@ def _cancel_deferred(worker: PodContext) -> None:
 
 
 def retry_deferred_resizes(node: PodHost) -> None:
-    """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
+    """Retry the deferred resizes: by priority, then those that may preempt, then by QoS class, then the longest waiting first."""
     while node.resizes:
         deferred = sorted(node.resizes.values(), key=_retry_order)
         for worker in deferred:
@@ -137,7 +137,8 @@ def retry_deferred_resizes(node: PodHost) -> None:
 def _retry_order(worker: PodContext) -> tuple[Any, ...]:
     spec = worker.pod["spec"]
     since = worker.state.resizes[PENDING].get("lastTransitionTime", "")
-    return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.parsed.qos), since
+    never_preempts = worker.node.kubelets.resizes_preempt and spec.get("preemptionPolicy") == "Never"
+    return -(spec.get("priority") or 0), never_preempts, QOS_ORDER.index(worker.state.parsed.qos), since
 
 
 # From allocated to applied

@@ -63,6 +63,7 @@ class SharedState:
         self.stop_listeners: list[Callable[[str, str], object]] = []  # called with the node and the uid of a Pod that stops a container
         self.resizes_pod_resources = True  # whether Pod-level resources can be resized, and so are reported in a Pod's status
         self.unknown_port_error = 'strconv.Atoi: parsing "{}": invalid syntax'  # for a probe's port name that its container lacks
+        self.resizes_preempt = False  # whether the scheduler preempts for a deferred resize
         self.application: Application | None = None
         self.objects: Objects = self  # what containers see of the API; a cluster sets its apiserver here
         self.written = WrittenFiles(self._owner_exists)

@@ -21,7 +21,7 @@ from typing import Final
 
 from kubesim.api.conditions import conditions_of
 from kubesim.api.memo import evict_if_full
-from kubesim.api.resizes import WHOLE_POD
+from kubesim.api.resizes import EVALUATED, WHOLE_POD
 from kubesim.api.resources import quantities_of
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, ParsedPodSpec
@@ -33,9 +33,9 @@ READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED = (
     "PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled",
 )  # fmt: skip
 DISRUPTION, ALL_RESTARTING = "DisruptionTarget", "AllContainersRestarting"
-# The condition types that the kubelet writes itself.
+# The condition types that the kubelet writes or removes itself.
 KUBELET_CONDITIONS = frozenset((
-    READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED, ALL_RESTARTING, "PodResizePending", "PodResizeInProgress",
+    READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED, ALL_RESTARTING, "PodResizePending", "PodResizeInProgress", EVALUATED,
 ))  # fmt: skip
 # The two common stages of a Pod, for which parts of the status are cached: no container has started yet, and all containers are ready.
 NOT_STARTED, ALL_READY = "new", "up"

@@ -56,7 +56,7 @@ class EngineState:
         self.objects = Objects(release)  # the other API objects that plugins read
         self.nominator = Nominator(self.table)
         self.cache = Cache(self.table)  # the bound and assumed Pods
-        self.memo = PodFactsCache()  # the cache of parsed Pod specs
+        self.memo = PodFactsCache(release)  # the cache of parsed Pod specs
         self.waiting = WaitingPods()  # the Pods that wait at Permit
         self.gangs = Gangs()  # the groups of Pods that must be scheduled together
         self.core = EngineCore(self.cache, self.gangs)  # for compiled callers

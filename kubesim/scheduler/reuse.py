@@ -40,7 +40,7 @@ class EngineReuse:
         profiles = engine.profile_set
         profiles.sampler.restart()
         profiles.states.clear()
-        engine.memo = PodFactsCache()  # it is keyed by the identity of specs, and the next run has its own
+        engine.memo = PodFactsCache(engine.config.release)  # it is keyed by the identity of specs, and the next run has its own
         engine.table.pod_log.drop_all()
         engine.table.start_log.drop_all()
         engine.gangs.reset()

@@ -26,6 +26,7 @@ from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.score_function import Score
 from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_changes
+from kubesim.scheduler.loop.deferred_resizes import DeferredResizes
 from kubesim.scheduler.loop.eviction import PreemptionLog
 from kubesim.scheduler.loop.extender_retries import forget_deleted_pod, retry_after_node_update, retry_after_pod_update
 from kubesim.scheduler.loop.metrics_feed import MetricsChange, MetricsFeed, MetricsSource
@@ -77,6 +78,7 @@ class Scheduler(SchedulingLoop):
     """
 
     decisions: "KeptDecisions | None" = None
+    _resizes: DeferredResizes | None = None
 
     def __init__(
         self,
@@ -156,6 +158,10 @@ class Scheduler(SchedulingLoop):
             self._factory.informer("nodes").add_handler(partial(retry_after_node_update, self))
             self._pods.add_handler(partial(retry_after_pod_update, self))
             self._pods.add_handler(partial(forget_deleted_pod, self))
+        if self.config.release.has("InPlacePodVerticalScalingSchedulerPreemption"):
+            self._resizes = DeferredResizes(self, self._api_publisher)
+            self._pods.add_handler(self._resizes.on_pod)
+            self._factory.informer("nodes").add_handler(self._resizes.on_node)
         self._factory.when_needed(self._watched, self._watch_objects)  # called for each of these resources once it has an informer
         self._factory.start()
         self._factory.when_synced(self.begin)
@@ -164,6 +170,8 @@ class Scheduler(SchedulingLoop):
         """Start scheduling."""
         if self.decisions is not None:
             self.decisions.drop_all_but({pod["metadata"]["uid"] for pod in self._pods.objects.values()})
+        if self._resizes is not None:
+            self._resizes.begin()
         super().begin()
 
     def _watch_objects(self, informer: Informer) -> None:
@@ -178,6 +186,8 @@ class Scheduler(SchedulingLoop):
     def _on_eviction_failed(self, preemptor: PodInfo) -> None:
         """Retry a preemptor. Upstream does so at once, which here would never let time pass while the apiserver fails."""
         self.kernel.after(self.config.backoff_initial_ns, self._activate, preemptor.uid)
+        if self._resizes is not None:
+            self.kernel.after(self.config.backoff_initial_ns, self._resizes.retry, preemptor)
 
     def _activate(self, uid: str) -> None:
         if not self.batches.is_stopped:  # an activation runs PreEnqueue

@@ -40,11 +40,20 @@ from kubesim.testing.generate.themes import THEMES
 from kubesim.testing.invariants.watchdog import RollingUpdateBounds
 from kubesim.testing.strategies import histories, play, rollouts
 from tests import tally
-from tests.property.controllers.convergence_inputs import FAULT_KINDS, SEEDS, component_faults, lifecycle_count, lifecycle_share, nodes_in
+from tests.property.controllers.convergence_inputs import (
+    FAULT_KINDS,
+    SEEDS,
+    component_faults,
+    lifecycle_count,
+    lifecycle_share,
+    nodes_in,
+    with_recreate,
+)
 from tests.property.controllers.end_states import Outcome, assert_desired_and_idle, assert_idle, resume_stalled_rollouts
 from tests.property.controllers.further_themes import BRIEF_JOB, EXTENDED_THEMES
 from tests.property.controllers.lifecycle import assert_kept, check_lifecycle, check_with_broken_watches
 from tests.property.controllers.obstacles import NODE_CHANGES, OBSTACLES
+from tests.property.controllers.resizes import check_resizes
 from tests.property.controllers.strict import StrictMachine
 from tests.property.controllers.templates import with_a_named_container, with_drawn_template, with_drawn_templates
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint
@@ -143,6 +152,21 @@ def test_every_controller_keeps_its_invariants(theme):
         check_lifecycle(steps)
 
     check()
+
+
+@for_seeds(count=6)
+def test_the_controllers_of_1_38_keep_their_invariants(seed):
+    """Most lifecycles are of StatefulSets, and most of those have the strategy Recreate."""
+    rng = Random(seed)
+    theme = rng.choice(["StatefulSet"] * 3 + ["PodDisruptionBudget", rng.choice(list(EXTENDED_THEMES))])
+    steps = with_drawn_templates(lifecycle(theme, seed, themes=EXTENDED_THEMES))
+    is_recreated = theme == "StatefulSet" and rng.random() < 0.7
+    check_lifecycle(with_recreate(steps, rng) if is_recreated else steps, {"kubernetes_version": "1.38"})
+
+
+@for_seeds(count=10)
+def test_a_resize_stays_deferred_only_if_preemption_cannot_help(seed):
+    check_resizes(seed)
 
 
 @for_seeds(count=10)

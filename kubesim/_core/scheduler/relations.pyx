@@ -208,8 +208,8 @@ cdef object requirements_of(RelationPlanner planner, constraint, labels):
 
 
 cdef Counts spread_counts(RelationPlanner planner, namespace, requirements):
-    """Return the counts of the Pods that a constraint selects. As upstream, an empty selector counts none."""
-    if not requirements:
+    """Return the counts of the Pods that a constraint selects. Before 1.38, an empty selector counts none."""
+    if not requirements and (requirements is None or not planner.source.objects.empty_selectors_select_all):
         return Counts()
     selector = (planner.source.namespace_set(namespace), requirements)
     return planner.index.counter(((selector,), False))

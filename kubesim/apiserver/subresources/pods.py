@@ -7,10 +7,11 @@ Upstream: pkg/registry/core/pod/strategy.go (podEphemeralContainersStrategy, pod
 ValidatePodResize.
 """
 
-from kubesim.api import field
+from kubesim.api import field, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.go.go_dump import EPHEMERAL_CONTAINER, diff
-from kubesim.api.meta import without_keys
+from kubesim.api.meta import without_field, without_keys
+from kubesim.api.reading.documents import value_at
 from kubesim.api.resources import qos_class, quantities_of
 from kubesim.apiserver.admission.contract import UPDATE, Attributes
 from kubesim.apiserver.pipeline import Pipeline
@@ -63,6 +64,9 @@ def resize_update(api: Pipeline, resource: Resource, request: Request, new: Obje
         raise_if_invalid(resource, old, [field.forbidden("", "windows pods cannot be resized")])
     raise_if_invalid(resource, old, [error for name in _CONTAINER_LISTS for error in _order_errors(new["spec"], old["spec"], name)])
     spec = _resized_spec(old["spec"], new["spec"])
+    if api.release.has("InPlacePodVerticalScalingMemoryBackedVolumes") and new["spec"].get("volumes") != spec.get("volumes"):
+        raise_if_invalid(resource, old, _volume_errors(new["spec"].get("volumes") or [], spec.get("volumes") or []))
+        spec["volumes"] = new["spec"].get("volumes") or []
     pod = _with_spec(new, old, spec)
     if spec != old["spec"]:
         pod = with_next_generation(pod, old)
@@ -91,6 +95,27 @@ def _order_errors(spec: Object, old_spec: Object, list_name: str) -> list[FieldE
         for index, (container, before) in enumerate(zip(containers, old_containers))
         if container.get("name") != before["name"]
     ]
+
+
+def _volume_errors(volumes: list[Object], old_volumes: list[Object]) -> list[FieldError]:
+    """A resize may change only the ``sizeLimit`` of an emptyDir in memory."""
+    if len(volumes) != len(old_volumes):
+        return [field.forbidden("spec.volumes", "volumes may not be added or removed on resize")]
+    errors = []
+    for index, (volume, before) in enumerate(zip(volumes, old_volumes)):
+        path = f"spec.volumes[{index}]"
+        limit, old_limit = (quantity.value(value_at(each, "emptyDir.sizeLimit") or "0") for each in (volume, before))
+        if volume.get("name") != before["name"]:
+            errors.append(field.forbidden(f"{path}.name", "volumes may not be renamed or reordered on resize"))
+        elif without_field(volume, ("emptyDir", "sizeLimit")) != without_field(before, ("emptyDir", "sizeLimit")):
+            errors.append(field.forbidden(path, "only sizeLimit of memory-backed emptyDir volumes is mutable on resize"))
+        elif bool(limit) != bool(old_limit):
+            errors.append(
+                field.forbidden(f"{path}.emptyDir.sizeLimit", "adding or removing sizeLimit on an existing volume is not allowed")
+            )
+        elif limit != old_limit and volume["emptyDir"].get("medium") != "Memory":
+            errors.append(field.forbidden(f"{path}.emptyDir.sizeLimit", "sizeLimit is only mutable for memory-backed emptyDir volumes"))
+    return errors
 
 
 def _resized_spec(old_spec: Object, requested: Object) -> Object:

@@ -31,6 +31,7 @@ def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets
     kubelets.resizes_pod_resources = config.release.allows("InPlacePodLevelResourcesVerticalScaling")
     if config.release.has("UnknownProbePortIsNamed"):
         kubelets.unknown_port_error = 'port "{}" not found'
+    kubelets.resizes_preempt = config.release.has("InPlacePodVerticalScalingSchedulerPreemption")
     return kubelets
 
 

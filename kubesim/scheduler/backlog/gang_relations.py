@@ -66,7 +66,7 @@ class GangRelations:
             rules.append((term.kind, (term.topology_key, term.weight), as_incoming_term(term, self._objects).selector))
         for action in (HARD, SOFT):
             for constraint in compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), action, pod.labels):
-                selector = PodSelector(namespace_set(pod.namespace), constraint.requirements or None)  # an empty one counts no Pod
+                selector = PodSelector(namespace_set(pod.namespace), constraint.counted(self._objects))
                 rules.append((action, constraint._replace(requirements=None), selector))
         return rules
 

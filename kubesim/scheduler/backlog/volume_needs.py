@@ -177,7 +177,7 @@ def _attachment_needs(plugin: NodeVolumeLimits, pod: PodInfo, priority: int, com
     Pods can share a need only if it does not name their volumes. So a volume that no placed Pod can be using is taken out of ``named``, and
     only counted. If another Pod with that claim gets a node, the count may be too high, and the waiting Pod is retried.
     """
-    objects, needs = plugin.objects, Needs()
+    objects, needs = plugin.objects, Needs(is_complete=not plugin.required_drivers(pod))
     named = plugin.counts.limited_volumes(pod)
     drivers = sorted({driver for driver, _ in named})
     own_counts: Counter[str] = Counter()

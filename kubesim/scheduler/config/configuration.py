@@ -24,7 +24,8 @@ from kubesim.types import ReadOnlyObject
 
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 ALL = "*"
-NO_OP_PLUGINS = frozenset({"NodeDeclaredFeatures"})  # upstream plugins that a configuration may name, but kubesim does not implement
+RESIZE_PLUGIN = "DeferredPodScheduling"
+NO_OP_PLUGINS = frozenset({"NodeDeclaredFeatures", RESIZE_PLUGIN})  # upstream's plugins that a configuration may name, but have no class
 WEIGHT_MAX = 2**31 - 1  # upstream's field is an int32
 PluginClasses = Mapping[str, type[Plugin]]
 
@@ -100,7 +101,19 @@ def _profile(profile: ReadOnlyObject, plugin_classes: PluginClasses, ignored: Se
     enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in implemented_names)
     unused = {name: values for name, values in arguments.items() if values and name not in names}
     scheduler_name = profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME
-    return Profile(scheduler_name, enabled, points, profile.get("percentageOfNodesToScore"), tuple(unused), unused)
+    return Profile(
+        scheduler_name, enabled, points, profile.get("percentageOfNodesToScore"), tuple(unused), unused, _evaluates_resizes(by_point)
+    )
+
+
+def _evaluates_resizes(by_point: ReadOnlyObject) -> bool:
+    """Whether DeferredPodScheduling is enabled at both filter and bind."""
+
+    def is_enabled(point: str, by_default: bool) -> bool:
+        enabled, disabled = ({entry["name"] for entry in (by_point.get(point) or {}).get(key) or ()} for key in ("enabled", "disabled"))
+        return RESIZE_PLUGIN in enabled or (by_default and disabled.isdisjoint((RESIZE_PLUGIN, ALL)))
+
+    return all(is_enabled(point, is_enabled("multiPoint", by_default=True)) for point in ("filter", "bind"))
 
 
 def _plugins_by_point(

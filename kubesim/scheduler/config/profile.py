@@ -62,6 +62,7 @@ class Profile:
         percentage: This profile's ``percentageOfNodesToScore``; None means ``SchedulerConfig.percentage``.
         unused_arguments_of: The plugins for which the configuration has arguments, although it does not enable them in this profile.
         unused_arguments: Those arguments, by plugin. A plugin of ``scheduler_plugins`` that joins the profile gets them.
+        evaluates_resizes: Whether upstream's plugin DeferredPodScheduling is enabled, so that a deferred resize may preempt.
     """
 
     scheduler_name: str = DEFAULT_SCHEDULER_NAME
@@ -70,6 +71,7 @@ class Profile:
     percentage: int | None = None
     unused_arguments_of: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unused_arguments: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False, compare=False)
+    evaluates_resizes: bool = field(default=True, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

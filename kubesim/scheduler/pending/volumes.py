@@ -190,7 +190,13 @@ def check_exclusive_use(nodes: RemainingNodes, pod: PodInfo, plugin: Plugin) -> 
 
 
 def check_attachments(nodes: RemainingNodes, pod: PodInfo, plugin: NodeVolumeLimits) -> None:
-    """Rule out the nodes that can attach no more volumes."""
+    """Rule out the nodes that lack a driver, or can attach no more volumes."""
+
+    def explain_driver(driver: str, rows: Ints) -> PendingCause:
+        offers = f"{nodes.each_of(rows)} lacks that driver in its CSINode"
+        return PendingCause(
+            kind=VOLUME, asks=f"attaches volumes of {driver}", offers=offers, field=FIELD, hint=f"install {driver} on a node"
+        )
 
     def explain(rows: Ints) -> PendingCause:
         volumes = set(claims.csi_volumes_of(pod, plugin.objects))
@@ -212,4 +218,6 @@ def check_attachments(nodes: RemainingNodes, pod: PodInfo, plugin: NodeVolumeLim
 
     # The plugin also rejects a Pod whose claim does not exist, but ``check_claims`` has reported that.
     if isinstance(plugin.pre_filter(pod), Prepared) and not plugin.missing_claim_number(pod):
-        nodes.rule_out(plugin.filter(pod, nodes.rows) != 0, explain)
+        for driver in plugin.required_drivers(pod):
+            nodes.rule_out(plugin.lacking_rows(driver)[nodes.rows], partial(explain_driver, driver))
+        nodes.rule_out(plugin.filter(pod, nodes.rows) == 1, explain)

@@ -79,7 +79,7 @@ class LimitSource:
         if isinstance(plugin, VolumeRestrictions):  # the Pod has an inline disk, or a ReadWriteOncePod claim that is in use
             return None
         if isinstance(plugin, NodeVolumeLimits):
-            if plugin.missing_claim_number(pod):
+            if plugin.missing_claim_number(pod) or plugin.required_drivers(pod):
                 return None
             spare = plugin.spare_attachments(pod)
             return () if spare is None else ((limits.AttachLimit, spare),)

@@ -173,7 +173,7 @@ class PodTopologySpread(Plugin):
             constraints = default_constraints(self.defaults, action, pod, self.objects)
         if not constraints:
             return NO_CONSTRAINTS
-        queries = [constraint.pod_query(pod.namespace) for constraint in constraints]  # None if a constraint counts no Pods
+        queries = [constraint.pod_query(pod.namespace, self.objects) for constraint in constraints]  # None if a constraint counts no Pods
         counters = [Counts() if query is None else self.table.index_of_pods.counter(query) for query in queries]
         requires_all_keys = specified or not self.is_system_default  # the system defaults also count nodes that lack a topology label
         keys = [constraint.key for constraint in constraints] if requires_all_keys else []
@@ -267,9 +267,7 @@ class PodTopologySpread(Plugin):
         return not constraint.honors_taints or first_untolerated(taints_of(node), tolerations, REJECTING_EFFECTS) is None
 
     def _reference_row_count(self, constraint: Constraint, namespace: str, row: int) -> int:
-        if not constraint.requirements:
-            return 0
-        matches = Selector(constraint.requirements).matches
+        matches = Selector(constraint.counted(self.objects)).matches
         pods = self.table.pods[row].values()
         return sum(pod.namespace == namespace and not pod.is_terminating and matches(pod.labels) for pod in pods)
 

@@ -72,13 +72,15 @@ class DisruptionBudgets:
 
     def violates(self, info: PodInfo, allowed: dict[str, int]) -> bool:
         """Charge the Pod's eviction to each budget that selects it, and return whether that exceeds one."""
-        if not info.labels:
+        counts_empty = self._objects.empty_selectors_select_all
+        if not (info.labels or counts_empty):
             return False
         budgets = self._objects.selectors[BUDGETS]
         violates = False
         for key in self._selecting(info):
             status = (self._objects.get(BUDGETS, key) or {}).get("status") or {}
-            if not budgets.selectors[key].is_empty and info.name not in (status.get("disruptedPods") or ()):
+            is_charged = counts_empty if budgets.selectors[key].is_empty else bool(info.labels)
+            if is_charged and info.name not in (status.get("disruptedPods") or ()):
                 allowed[key] = allowed.get(key, status.get("disruptionsAllowed") or 0) - 1
                 violates |= allowed[key] < 0
         return violates

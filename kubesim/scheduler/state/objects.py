@@ -52,6 +52,8 @@ class Objects:
     def __init__(self, release: Release = DEFAULT_RELEASE) -> None:
         self._kubernetes_release = release
         self.has_exact_namespace_selectors = release.has("ExactNamespaceSelectors")
+        self.empty_selectors_select_all = release.has("EmptySelectorsSelectAll")
+        self.checks_installed_drivers = release.has("VolumeLimitScaling")
         self._serves_extended_resources = release.has("DRAExtendedResource")
         self.device_classes: dict[str, str] = {}  # by the extended resource that each serves
         self._by_resource: dict[str, dict[str, Object]] = {}
@@ -102,7 +104,7 @@ class Objects:
             raise ValueError(f"resource {resource!r}: expected {expected}")
         by_key = self._by_resource.setdefault(resource, {})
         key = key_of(resource, obj)
-        selector = _selector_of(resource, obj)  # first, so that a malformed one changes nothing
+        selector = _selector_of(resource, obj, self.empty_selectors_select_all)  # first, so that a malformed one changes nothing
         before = by_key.get(key)
         by_key[key] = obj
         if before is None:
@@ -257,7 +259,8 @@ def key_of(resource: str, obj: Object) -> str:
     return f"default/{name}" if resource in RESOURCES else name
 
 
-def _selector_of(resource: str, obj: Object) -> Any:
+def _selector_of(resource: str, obj: Object, empty_selects_all: bool) -> Any:
     """Return the parsed Pod selector of a Service or a PodDisruptionBudget, or None."""
     selector = (obj.get("spec") or {}).get("selector")
-    return SELECTOR_PARSERS[resource](selector) if selector and resource in SELECTOR_PARSERS else None
+    is_set = selector or (empty_selects_all and selector is not None and resource == "poddisruptionbudgets")
+    return SELECTOR_PARSERS[resource](selector) if is_set and resource in SELECTOR_PARSERS else None

@@ -5,6 +5,7 @@ are the same Python object even where each Pod has its own spec. "Pod terms" are
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from kubesim._core.scheduler import reading
@@ -12,6 +13,7 @@ from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import Facts
 from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
 from kubesim.api.meta import without_field
+from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.api.resources import CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES, amount_of
 from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, has_pod_terms
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
@@ -42,11 +44,12 @@ class PodFacts(Facts):
     """
 
     __slots__ = ()
+    requests_of: Callable[[Object], PodRequests] = staticmethod(requests_of)
 
     def __init__(self, spec: Object, same_requests_as: "PodFacts | None" = None, node_rules: NodeRules | None = None) -> None:
         self.spec = spec
         self.same_requests_as = same_requests_as
-        self.requests: PodRequests = requests_of(spec) if same_requests_as is None else same_requests_as.requests
+        self.requests: PodRequests = type(self).requests_of(spec) if same_requests_as is None else same_requests_as.requests
         self.host_ports: tuple[PortKey, ...] = host_ports(spec) if same_requests_as is None else same_requests_as.host_ports
         self.priority: int = spec.get("priority") or 0
         self.preemption_policy: str = spec.get("preemptionPolicy") or "PreemptLowerPriority"
@@ -79,6 +82,13 @@ class PodFacts(Facts):
         return f"<PodFacts {self.requests.real}>"
 
 
+class PodLevelScoredFacts(PodFacts):
+    """A Pod spec of a version in which Pod-level requests count for the Pod's own score."""
+
+    __slots__ = ()
+    requests_of = staticmethod(partial(requests_of, scores_pod_level=True))
+
+
 class SpecHelpers(NamedTuple):
     """What the compiled parser needs of the Python code."""
 
@@ -99,9 +109,10 @@ class PodFactsCache(reading.SpecCache):
 
     __slots__ = ()
 
-    def __init__(self) -> None:
-        requests = (PodRequests, requests_of, amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
-        super().__init__(SpecHelpers(PodFacts, *requests, host_ports, rules_of, NO_RULES, NODE_LOCAL_VOLUME_TYPES), SPEC_CACHE_ENTRIES_MAX)
+    def __init__(self, release: Release = DEFAULT_RELEASE) -> None:
+        facts = PodLevelScoredFacts if release.has("PodLevelRequestsScore") else PodFacts
+        requests = (PodRequests, facts.requests_of, amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
+        super().__init__(SpecHelpers(facts, *requests, host_ports, rules_of, NO_RULES, NODE_LOCAL_VOLUME_TYPES), SPEC_CACHE_ENTRIES_MAX)
 
 
 def _node_rule_fields(spec: Object) -> tuple[Any, Any, Any]:

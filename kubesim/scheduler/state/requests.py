@@ -5,7 +5,7 @@ without a cpu or memory request gets a default.
 
 Upstream computes non-zero requests in two places: for the Pod that is being scored, and for the Pods that are already on a node. The
 results differ only with pod-level requests (``spec.resources``). A Pod on a node then gets a default only if that resource is in none of
-its own requests, its containers' requests and its overhead.
+its own requests, its containers' requests and its overhead. Before 1.38, the Pod that is being scored counts only its containers.
 
 Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/noderesources/resource_allocation.go.
 """
@@ -45,7 +45,7 @@ def is_sidecar(container: Object) -> bool:
     return container.get("restartPolicy") == "Always"
 
 
-def requests_of(spec: Object) -> PodRequests:
+def requests_of(spec: Object, scores_pod_level: bool = False) -> PodRequests:
     """Return the real and the non-zero requests of a Pod spec; O(containers)."""
     if not (spec.get("initContainers") or spec.get("overhead") or spec.get("resources")):
         real, nonzero = summed_requests(spec.get("containers") or (), amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
@@ -53,7 +53,10 @@ def requests_of(spec: Object) -> PodRequests:
     scored = pod_scored_requests(spec)
     pod_level = own_requests(spec)
     used = _used_with_pod_level(spec, pod_level) if pod_level else scored
-    return PodRequests(dict(pod_requests(spec)), (used.get(CPU, 0), used.get(MEMORY, 0)), (scored.get(CPU, 0), scored.get(MEMORY, 0)))
+    real = dict(pod_requests(spec))
+    if scores_pod_level:
+        scored = {**scored, **{name: real.get(name, 0) for name in pod_level}}
+    return PodRequests(real, (used.get(CPU, 0), used.get(MEMORY, 0)), (scored.get(CPU, 0), scored.get(MEMORY, 0)))
 
 
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:

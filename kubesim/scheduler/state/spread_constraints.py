@@ -33,9 +33,13 @@ class Constraint(NamedTuple):
     honors_affinity: bool  # nodeAffinityPolicy is Honor
     honors_taints: bool  # nodeTaintsPolicy is Honor
 
-    def pod_query(self, namespace: str) -> PodQuery | None:
-        """Return the query for the Pods that the constraint counts; None if it counts none, as with an empty selector."""
-        if not self.requirements:
+    def counted(self, objects: Objects) -> Requirements:
+        """Return the selector of the Pods that the constraint counts. Before 1.38, an empty selector counts none."""
+        return self.requirements if self.requirements or objects.empty_selectors_select_all else None
+
+    def pod_query(self, namespace: str, objects: Objects) -> PodQuery | None:
+        """Return the query for the Pods that the constraint counts, or None if it counts none."""
+        if self.counted(objects) is None:
             return None
         return PodQuery((PodSelector(namespace_set(namespace), self.requirements),), counts_terminating=False)
 

@@ -1,5 +1,7 @@
 """The inputs of test_convergence.py that ``kubesim.testing.strategies`` lacks. ``further_themes.py`` has those of the lifecycles."""
 
+from dataclasses import replace
+
 from hypothesis import strategies as st
 
 from kubesim.testing import strategies
@@ -37,3 +39,19 @@ def component_faults(draw, cluster):
 
 def nodes_in(zone, count):
     return [node(f"{zone}-{number}", labels={ZONE: zone}) for number in range(count)]
+
+
+def with_recreate(steps, rng):
+    """Give the StatefulSets of a lifecycle the strategy Recreate, at first and in most edits of the strategy."""
+
+    def changed(value):
+        if not isinstance(value, dict) or "spec" not in value:
+            return value
+        is_new_set = value.get("kind") == "StatefulSet"
+        if is_new_set or ("updateStrategy" in value["spec"] and rng.random() < 0.7):
+            return value | {
+                "spec": value["spec"] | {"updateStrategy": {"type": "Recreate"} | ({} if is_new_set else {"rollingUpdate": None})}
+            }
+        return value
+
+    return [replace(step, arguments=tuple(map(changed, step.arguments))) for step in steps]

@@ -143,13 +143,14 @@ def check_with_broken_watches(steps, seed):
     assert reader.known == {pod["metadata"]["name"]: int(pod["metadata"]["resourceVersion"]) for pod in pods}
 
 
-def check_lifecycle(steps):
+def check_lifecycle(steps, options=None):
     """The cluster's options follow from the objects, so that hypothesis need draw nothing else, and they stay while it drops steps."""
     seed = crc32(repr(steps[1]).encode())
     machine = StrictMachine()
     machine._kubesim_timeouts = ["2h"]  # nothing that is drawn takes longer, so more time would only hide a late timer
     is_json = seed % JSON_STORAGE_PERIOD == 0
-    machine.cluster_options = {"seed": seed, "record": False, "kubelet": GRACEFUL, "debug": is_json, **VARIANTS[seed % len(VARIANTS)]}
+    variant = VARIANTS[seed % len(VARIANTS)] | (options or {})
+    machine.cluster_options = {"seed": seed, "record": False, "kubelet": GRACEFUL, "debug": is_json, **variant}
     cluster = machine.cluster
     if is_json:
         store_as_json(cluster)
