@@ -147,6 +147,8 @@ def _waits_only_for_a_stale_claim(state, stateful_set):
     if meta.is_terminating(stateful_set):
         return
     members = _Set(state, stateful_set)
+    if members.awaited(state, stateful_set):  # the strategy Recreate creates no Pod until then
+        return
     for ordinal in members.unavailable:
         claims = [state.get(CLAIMS, name, stateful_set) for name in _claim_names(stateful_set, ordinal)]
         owner_kinds = [reference["kind"] for claim in claims if claim for reference in meta.owner_references_of(claim)]
