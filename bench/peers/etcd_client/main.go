@@ -26,7 +26,7 @@ var (
 	endpoint   = flag.String("endpoint", "", "the server's client URL")
 	prefix     = flag.String("prefix", "/load/", "the prefix of the keys, which must be new")
 	callers    = flag.Int("callers", 64, "concurrent callers")
-	writes     = flag.Int("writes", 5120, "writes of all callers together")
+	writes     = flag.Int("writes", 10240, "writes of all callers together")
 	valueBytes = flag.Int("value-bytes", 256, "the size of a value")
 	isTxn      = flag.Bool("txn", false, "create each key in a transaction, as Kubernetes does")
 	isCheck    = flag.Bool("check", false, "verify the keys that a run with the same flags has written")
