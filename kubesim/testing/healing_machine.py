@@ -7,6 +7,7 @@ Their *built-in* rules inject faults into a simulation, and the user's subclass 
 - It gives the user's rules a fair share of the steps. Hypothesis has no weights for rules, so they are listed several times. It also
   turns random rules off in each example; ``Turns`` replaces those *switches*.
 - It makes shrinking cheaper. ``KnownSteps`` *postpones* the steps that have passed in an earlier example, until a new step follows.
+  Hypothesis then traces only the user's code.
 - It fails if the user's rules or checks never run, or if a check returns its failure.
 
 Much of this needs private attributes of hypothesis, such as ``_rules_strategy``, which draws the rule and the arguments of each step.
@@ -36,6 +37,7 @@ from kubesim.testing.machine_record import MachineRecord
 from kubesim.testing.machine_verdicts import fail_unless_ignored
 from kubesim.testing.search.errors import is_failure
 from kubesim.testing.search.report import InconclusiveWarning
+from kubesim.testing.traced_lines import trace_only_user_code
 from kubesim.testing.turns import CHECKPOINT, Rule, Step, Turns, rule_name
 from kubesim.testing.unused_code import unused_code
 
@@ -242,6 +244,8 @@ class ExampleDriver:
         self.test_settings = settings
         self._finished_step_count += 1
         self.turns.is_last_step = self._finished_step_count + 1 >= settings.stateful_step_count
+        if self._finished_step_count == 0 and currently_in_test_context() and self.record.has_failed:
+            trace_only_user_code()
         if self._finished_step_count == 1 and currently_in_test_context():
             _skip_explaining_arguments()
         if not self._is_example_over:
