@@ -90,7 +90,7 @@ nav:
   - reference/annotations.md
   - reference/faults.md
   - reference/explore.md
-  - reference/rules.md
+  - Invariants: reference/rules.md
   - reference/programs.md
   - reference/file-formats.md
   - reference/trace-formats.md

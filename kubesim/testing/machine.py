@@ -35,8 +35,8 @@ from kubesim.testing.generate.requests import RequestFault, RequestFaults, initi
 from kubesim.testing.healing_machine import HealingMachine, call_hook, drawn_once, report_step, seeds
 from kubesim.testing.health import HealthWarning
 from kubesim.testing.hot_loops import hot_loop_failure, look_for_hot_loops
-from kubesim.testing.invariants.at_writes import WriteChecks
 from kubesim.testing.invariants.final_checks import is_from_dump
+from kubesim.testing.invariants.past_writes import PastWrites
 from kubesim.testing.invariants.placement import placeable_pods
 from kubesim.testing.invariants.retries import describe_timers, watch_retries
 from kubesim.testing.invariants.rules import PLACEMENT
@@ -111,11 +111,8 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         options = {"nodes": self.nodes, "control_planes": self.control_planes, **drawn, **self.cluster_options}
         cluster = Cluster(**options)
         vars(self)["cluster"] = cluster  # cached early, because ``setup`` uses this property
-        # The watchdog checks every write. It needs a single apiserver, because several would report their writes out of order.
-        if isinstance(cluster.apiserver, ApiServer):
-            cluster.apiserver.audit.append(Watchdog(cluster.apiserver, ignored_resources(cluster.config.scheduler)))
-            if not is_from_dump(cluster):
-                WriteChecks(cluster).attach()
+        if isinstance(cluster.apiserver, ApiServer):  # several apiservers would report their writes out of order
+            self._kubesim_observe_writes(cluster)
         cluster.parts.kubelets.rejections.observers.append(partial(relieve_flooded_node, cluster))
         if cluster.config.is_spread:
             look_for_hot_loops(cluster)
@@ -123,6 +120,14 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         self.__last_hits = LastHits(cluster)
         call_hook(self.setup)
         return cluster
+
+    def _kubesim_observe_writes(self, cluster: Cluster) -> None:
+        """Check each write for what a user's client or plugin can break. kubesim's own tests add the checks of the built-in controllers."""
+        apiserver = cluster.apiserver
+        assert isinstance(apiserver, ApiServer)
+        apiserver.audit.append(Watchdog(apiserver, ignored_resources(cluster.config.scheduler)))
+        if not is_from_dump(cluster):
+            apiserver.audit.append(PastWrites(cluster))
 
     @cached_property
     def __request_faults(self) -> RequestFaults:

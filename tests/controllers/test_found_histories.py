@@ -7,7 +7,7 @@ from kubesim.api.conditions import get_condition, is_true
 from kubesim.apiserver.requests import Request, patch
 from kubesim.observe.stalled_rollouts import ANOTHER_SCALING
 from kubesim.selftest.lab import job
-from kubesim.testing import ClusterMachine, builders
+from kubesim.testing import builders
 from kubesim.testing.builders import deployment, rolling
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.specs import manifest
@@ -17,6 +17,7 @@ from kubesim.testing.strategies import IMAGES, Step
 from tests.property.controllers.end_states import assert_desired_and_idle, resume_stalled_rollouts
 from tests.property.controllers.lifecycle import GRACEFUL, assert_kept, check_lifecycle
 from tests.property.controllers.other_clients import allow, refuse
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.property.test_convergence import Faults
 from tests.resync import resync_cluster
 
@@ -58,7 +59,7 @@ def test_an_autoscaler_may_follow_its_pods_against_its_metric(has_too_many):
     metric = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 100}}}
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     spec = {"scaleTargetRef": target, "maxReplicas": 8, "metrics": [metric], "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     cluster.apply(deployment("web", 1, cpu="100m"))
     if has_too_many:
@@ -149,7 +150,7 @@ def test_a_node_becomes_ready_after_a_shutdown_although_its_first_status_is_refu
 @pytest.mark.parametrize(("version", "pod_count"), [("1.34", 0), ("1.36", 1)])
 def test_a_recreate_waits_for_its_next_sync_if_its_last_old_pod_loses_its_owner(version, pod_count):
     """In 1.36, the ReplicaSet's count of terminating Pods wakes the Deployment."""
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = {"kubernetes_version": version}
     cluster = machine.cluster
     web = deployment("web", 1, strategy={"type": "Recreate"})
@@ -202,7 +203,7 @@ def test_a_scheduler_with_a_lagging_watch_moves_no_transition_time_back(seed):
 
 def test_an_index_that_has_failed_and_succeeded_counts_twice():
     """A stale cache can give a failed index another Pod. This writes the resulting status as the controller does, unvalidated."""
-    cluster = ClusterMachine().cluster
+    cluster = CheckedMachine().cluster
     template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "work"}]}}
     spec = {"completionMode": "Indexed", "completions": 2, "backoffLimitPerIndex": 0, "template": template}
     cluster.apply(manifest("batch/v1", "Job", spec))
@@ -214,7 +215,7 @@ def test_an_index_that_has_failed_and_succeeded_counts_twice():
 
 def test_a_pod_stays_ready_if_its_kubelet_returns_and_fails_before_it_reports_the_node():
     """The seed 5501 has drawn this."""
-    cluster = ClusterMachine().cluster
+    cluster = CheckedMachine().cluster
     cluster.apply(deployment("web", 1))
     [pod] = cluster.run_for("20s").list("Pod")
     cluster.inject("partition", node=pod["spec"]["nodeName"], duration="100s")

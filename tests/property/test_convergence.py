@@ -31,7 +31,7 @@ from hypothesis.stateful import rule
 from kubesim.controllers.common.owned_pods import is_ready
 from kubesim.faults.registry import all_kinds
 from kubesim.selftest.lab import job, workload
-from kubesim.testing import ClusterMachine, strategies
+from kubesim.testing import strategies
 from kubesim.testing.builders import deployment, namespace, node, service
 from kubesim.testing.generate.lifecycles import lifecycle, lifecycles_of
 from kubesim.testing.generate.specs import manifest
@@ -56,6 +56,7 @@ from tests.property.controllers.obstacles import NODE_CHANGES, OBSTACLES
 from tests.property.controllers.resizes import check_resizes
 from tests.property.controllers.strict import StrictMachine
 from tests.property.controllers.templates import with_a_named_container, with_drawn_template, with_drawn_templates
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint
 from tests.property.kubelet import node_histories
 from tests.property.seeded import check_steps, drawing, for_seeds
@@ -119,7 +120,7 @@ class Applications(StrictMachine):
         assert_idle(self.cluster)
 
 
-class Workloads(ClusterMachine):
+class Workloads(CheckedMachine):
     """Any workload or Pod that the public strategies draw, with only the checks that a user's machine gets."""
 
     @rule(obj=strategies.workloads(constraints=True) | strategies.pods(constraints=True))

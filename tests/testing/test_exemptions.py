@@ -8,9 +8,10 @@ from kubesim.apiserver.requests import patch
 from kubesim.controllers.manager.contract import DONE
 from kubesim.scheduler import ScalarPlugin
 from kubesim.selftest.lab import job, workload
-from kubesim.testing import ClusterMachine, builders, invariants
+from kubesim.testing import builders, invariants
 from kubesim.testing.invariants.placement import placeable_pods
 from tests.property.controllers.other_clients import allow, refuse
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.testing.test_invariants import add_webhook
 
 pytestmark = pytest.mark.slow
@@ -30,7 +31,7 @@ def policy(actions, resource="pods", operation="*", expression="true"):
 
 
 def machine_with(*objects, **options):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = {"nodes": 2, **options}
     machine.cluster.apply(list(objects))
     machine.pass_time("1m")

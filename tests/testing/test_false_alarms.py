@@ -10,15 +10,16 @@ from kubesim.api.meta import controller_reference
 from kubesim.controllers import deployment as deployment_controller
 from kubesim.observe.stalled_rollouts import ANOTHER_SCALING, DESIRED_REPLICAS, ROLLING_UPDATE, stall_of
 from kubesim.selftest.lab import workload
-from kubesim.testing import ClusterMachine, HealthWarning, QuorumMachine, builders, invariants
+from kubesim.testing import HealthWarning, QuorumMachine, builders, invariants
 from kubesim.testing.exploration.edits.drawing import Drawing
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.testing.controllers import kit
 
 pytestmark = pytest.mark.slow
 RECREATE = {"type": "Recreate"}
 
 
-class HighlyAvailable(ClusterMachine):
+class HighlyAvailable(CheckedMachine):
     control_planes = 3
 
 
@@ -35,7 +36,7 @@ def causes(cluster):
 
 @pytest.mark.parametrize("replicas", [0, 1, 3, 5])
 def test_a_change_to_recreate_may_stall_a_rollout(replicas):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = recreate_in_a_rollout(machine.cluster, replicas)
     machine.check_converged()
     assert causes(cluster) == [ROLLING_UPDATE]
@@ -44,7 +45,7 @@ def test_a_change_to_recreate_may_stall_a_rollout(replicas):
 
 
 def test_a_scaling_may_stall_a_rollout():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     cluster.apply(builders.deployment("web", 3, strategy=builders.rolling(0, 1)))
     cluster.run_until_converged().apply(builders.deployment("web", 3, image="web:2", strategy=builders.rolling(0, 1)))
@@ -57,7 +58,7 @@ def test_a_scaling_may_stall_a_rollout():
 @pytest.mark.parametrize("strategy", [RECREATE, builders.rolling(0, 1)])
 @pytest.mark.parametrize("replicas", [2, 3])
 def test_any_other_stall_breaks_e1(strategy, replicas, monkeypatch):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster.apply(builders.deployment("web", 2, strategy=strategy))
     machine.cluster.run_until_converged().apply(builders.deployment("web", replicas, image="web:2", strategy=strategy))
     monkeypatch.setattr(deployment_controller, "is_scaling_event", lambda rollout: True)
@@ -122,14 +123,14 @@ def test_an_outage_explains_no_invalid_write():
 
 @pytest.mark.parametrize("timing", [{}, {"duration": "20m"}, {"at": "1ms"}, {"at": "10m"}, {"at": "1s", "duration": "1m"}])
 def test_the_fault_of_the_last_step_ends(timing):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster.apply(builders.deployment("web", 2))
     machine.cluster.inject("crash", component="kube-scheduler", **timing)
     machine.teardown()
     assert [entry.what for entry in machine.cluster.faults.log] == ["begins", "ends"]
 
 
-@pytest.mark.parametrize("machine_type", [ClusterMachine, HighlyAvailable])
+@pytest.mark.parametrize("machine_type", [CheckedMachine, HighlyAvailable])
 @pytest.mark.parametrize("surge", [0, 1])
 def test_pressure_ends_early_only_for_a_daemon_set_with_a_surge(machine_type, surge):
     machine = machine_type()
@@ -143,7 +144,7 @@ def test_pressure_ends_early_only_for_a_daemon_set_with_a_surge(machine_type, su
 
 
 def test_pressure_ends_early_if_a_surging_daemon_set_replaces_evicted_pods():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster.apply(workload("DaemonSet", "agent", updateStrategy=builders.rolling(1, 0)))
     machine.inject({"kind": "memory-pressure", "node": "node-1", "fill": 100, "duration": "5m"})
     assert len(machine.cluster.run_for("2m").list("Pod")) < 10
@@ -151,7 +152,7 @@ def test_pressure_ends_early_if_a_surging_daemon_set_replaces_evicted_pods():
 
 
 def test_a_namespace_may_stay_for_a_pod_that_a_replica_set_has_adopted_from_a_job():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     cluster.apply(builders.namespace("team"))
     orphan = builders.pod("orphan", namespace="team")
@@ -167,7 +168,7 @@ def test_a_namespace_may_stay_for_a_pod_that_a_replica_set_has_adopted_from_a_jo
 
 
 def test_a_rule_may_remove_an_added_node():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.add_node(builders.node())
     machine.cluster.run_for("1s").remove_node("added-1")
     machine.remove_node()
@@ -206,7 +207,7 @@ def test_a_node_completes_its_registration_after_a_lost_quorum(kind, delay):
 @pytest.mark.parametrize("kind", ["DaemonSet", "StatefulSet", "Deployment"])
 @pytest.mark.parametrize("delay", ["0.5ms", "10.5ms", "11.5ms"])
 def test_a_pod_may_lose_its_owner_just_before_its_deletion(kind, delay):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     cluster.apply(workload(kind, "web"))
     cluster.run_until_converged().patch(kind, "web", {"spec": {"template": {"metadata": {"labels": {"version": "2"}}}}})
@@ -231,7 +232,7 @@ def test_a_null_item_is_edited_by_its_schema(items, values):
 
 
 def test_a_recreate_that_stops_although_its_old_pod_has_kept_its_owner_breaks_e1(monkeypatch):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     cluster.apply(builders.deployment("web", 1, strategy=RECREATE))
     cluster.run_for("10s")

@@ -8,9 +8,10 @@ from kubesim.apiserver.requests import patch
 from kubesim.controllers.job import sync
 from kubesim.controllers.pod_gc import disruption_requests
 from kubesim.selftest.lab import Lab, job, template, workload
-from kubesim.testing import ClusterMachine, builders, invariants
+from kubesim.testing import builders, invariants
 from kubesim.testing.invariants.final_checks import violations
 from tests.property.controllers.lifecycle import expose_to_api_faults
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.resync import resync_cluster
 from tests.testing.test_invariants import CLAIMS, OBJECTS
 
@@ -93,7 +94,7 @@ def test_a_stateful_set_makes_no_new_revision_while_it_is_being_orphaned():
 @pytest.mark.parametrize("last_report", ["True", "False"])
 def test_a_ready_pod_on_a_lost_node_is_wrong_only_if_the_node_was_ready(last_report, monkeypatch):
     monkeypatch.setattr("kubesim.controllers.node_lifecycle._mark_unready_request", lambda pod, now_ns: None)
-    cluster = ClusterMachine().cluster
+    cluster = CheckedMachine().cluster
     cluster.apply(workload("DaemonSet", "agent"))
     cluster.run_until_converged().fail_node("node-1")
     status = {"conditions": [{"type": "Ready", "status": last_report}]}
@@ -103,7 +104,7 @@ def test_a_ready_pod_on_a_lost_node_is_wrong_only_if_the_node_was_ready(last_rep
 
 
 def test_a_new_machine_with_a_removed_nodes_name_takes_its_pods_over():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     cluster.apply(OBJECTS)
     name = cluster.run_until_converged().get("Pod", "db-0")["spec"]["nodeName"]
@@ -133,7 +134,7 @@ def test_a_job_counts_a_pod_that_it_has_adopted_again():
 
 
 def checked_cluster_with_a_failing_job(**options):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = options
     cluster = machine.cluster
     expose_to_api_faults(cluster)
@@ -197,7 +198,7 @@ def test_a_crash_loop_is_no_lost_wake_up():
 
 
 def collect_a_pod_that_has_just_succeeded(event_delay):
-    cluster = ClusterMachine().cluster
+    cluster = CheckedMachine().cluster
     expose_to_api_faults(cluster)
     cluster.apply(builders.pod())
     cluster.remove_node(cluster.run_until_converged().get("Pod", "alone")["spec"]["nodeName"])

@@ -7,9 +7,10 @@ import pytest
 from kubesim import Cluster, NotConverged
 from kubesim.api.meta import with_metadata
 from kubesim.selftest.lab import job, workload
-from kubesim.testing import ClusterMachine, builders
+from kubesim.testing import builders
 from tests.cluster.test_storage import CLAIM, driver
 from tests.property.controllers.test_planted_bugs import plant
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.testing.test_invariants import CLAIMS, add_webhook
 
 pytestmark = pytest.mark.slow
@@ -78,7 +79,7 @@ OBSTACLES = [
 
 
 def run_beside(obstacle, control_planes=1, **pod):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = {"nodes": 1, "control_planes": control_planes}
     obstacle(machine.cluster)
     machine.cluster.apply(builders.deployment("web", 1, pod=pod))

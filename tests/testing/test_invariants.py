@@ -11,13 +11,14 @@ from kubesim import Cluster, NotConverged
 from kubesim.apiserver.requests import bind
 from kubesim.controllers.manager.selection import controller_names
 from kubesim.selftest.lab import job, workload
-from kubesim.testing import ClusterMachine, builders, invariants
+from kubesim.testing import builders, invariants
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.themes import THEMES
 from kubesim.testing.invariants.contract import AT_WRITES, FINAL_CHECKS
 from kubesim.testing.invariants.held_back import is_status_refused
 from kubesim.testing.invariants.state import RESOURCES
 from kubesim.testing.invariants.watchdog import Watchdog, ignored_resources, overcommitted
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.scripts.runner import set_image
 
 CLAIMS = [{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}]
@@ -70,7 +71,7 @@ def go_through_changes(machine):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(CHECKED))
 def test_a_cluster_without_a_controller_passes(name):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = {"nodes": 1, "controllers": f"*,-{name}"}
     go_through_changes(machine)
 
@@ -96,14 +97,14 @@ def add_webhook(cluster, resource, operation, response):
     ],
 )
 def test_a_cluster_whose_webhook_refuses_passes(resource, operation):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     add_webhook(machine.cluster, resource, operation, {"allowed": False})
     go_through_changes(machine)
 
 
 @pytest.mark.slow
 def test_a_webhook_may_begin_to_refuse_the_status_of_running_pods():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster.apply(OBJECTS)
     machine.pass_time("1m")
     add_webhook(machine.cluster, "pods/status", "UPDATE", {"allowed": False})
@@ -137,14 +138,14 @@ def test_a_refused_status_exempts_its_pod_only_until_it_is_accepted():
     ],
 )
 def test_a_cluster_whose_webhook_changes_pods_passes(path, value):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     patch = b64encode(json.dumps([{"op": "add", "path": path, "value": value}]).encode()).decode()
     add_webhook(machine.cluster, "pods", "CREATE", {"allowed": True, "patchType": "JSONPatch", "patch": patch})
     go_through_changes(machine)
 
 
 def test_a_workload_that_is_refused_for_its_own_mistake_fails():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster.apply(builders.deployment(pod={"serviceAccountName": "absent"}))
     with pytest.raises(NotConverged):
         machine.teardown()
@@ -167,7 +168,7 @@ def test_a_client_may_store_none_for_an_absent_field():
         if not client.get("Job", name, "default"):
             client.create(job(name, activeDeadlineSeconds=None, ttlSecondsAfterFinished=None))
 
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster.add_controller("Node", reconcile)
     machine.teardown()
     assert len(machine.cluster.list("Job")) == 3

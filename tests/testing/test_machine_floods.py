@@ -4,7 +4,8 @@ import pytest
 
 from kubesim import NotConverged
 from kubesim.cluster.cluster import REJECTIONS_MAX
-from kubesim.testing import ClusterMachine, builders
+from kubesim.testing import builders
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.testing.controllers.kit import cron_job
 
 pytestmark = pytest.mark.slow
@@ -14,7 +15,7 @@ MISPLACED = {"nodeName": "node-1", "nodeSelector": {"disk": "none"}}
 
 def machine_with(*objects):
     """Return a machine that fails with an AssertionError if it runs on in a flood."""
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     names = set()
 
     def count(change):

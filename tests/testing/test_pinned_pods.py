@@ -3,10 +3,11 @@
 import pytest
 
 from kubesim.apiserver.requests import bind
-from kubesim.testing import ClusterMachine, builders
+from kubesim.testing import builders
+from tests.property.controllers.write_checks import CheckedMachine
 
 
-class OneNode(ClusterMachine):
+class OneNode(CheckedMachine):
     nodes = 1
 
 

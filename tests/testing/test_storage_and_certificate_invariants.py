@@ -8,10 +8,11 @@ from kubesim.apiserver.requests import update, update_status
 from kubesim.controllers.common.certificate_requests import CLIENT, KUBELET_CLIENT, REQUESTS, set_authority
 from kubesim.controllers.manager.contract import Result
 from kubesim.controllers.persistentvolume_expander import PersistentVolumeExpander
-from kubesim.testing import ClusterMachine, builders
+from kubesim.testing import builders
 from tests.cluster.test_storage import SNAPSHOT_CLASS, claim, driver, snapshot, user
 from tests.controllers.test_certificates import FOR_CLIENTS, FOR_SERVERS, FakeAuthority
 from tests.property.controllers.test_planted_bugs import plant
+from tests.property.controllers.write_checks import CheckedMachine
 
 ZONE = "topology.kubernetes.io/zone"
 CERTIFICATE_CONTROLLERS = ",".join(f"certificatesigningrequest-{each}-controller" for each in ("approving", "signing", "cleaner"))
@@ -35,7 +36,7 @@ def check(machine):
 
 
 def request_certificates(has_authority=True):
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = {"nodes": 1, "controllers": f"*,{CERTIFICATE_CONTROLLERS}"}
     cluster = machine.cluster
     if has_authority:
@@ -56,7 +57,7 @@ def request_certificates(has_authority=True):
 
 
 def use_storage():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     machine.cluster_options = {"nodes": 2, "zones": 2}
     cluster = machine.cluster
     cluster.apply(driver(capacity="10Gi", topology_key=ZONE, volumes_per_node="4"), SNAPSHOT_CLASS, claim(), user(), snapshot())
@@ -114,7 +115,7 @@ def test_an_expander_that_resizes_a_claim_fails(monkeypatch):
 
 
 def test_a_supplied_content_binds_only_its_own_snapshot_and_goes_with_it():
-    machine = ClusterMachine()
+    machine = CheckedMachine()
     cluster = machine.cluster
     spec = {"deletionPolicy": "Delete", "driver": "own.example.com", "source": {"snapshotHandle": "1"}}
     spec["volumeSnapshotRef"] = {"name": "own", "namespace": "default"}

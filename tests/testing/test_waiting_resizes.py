@@ -5,13 +5,14 @@ import pytest
 from kubesim.controllers.csi_resizer import CsiResizer
 from kubesim.controllers.manager.contract import DONE
 from kubesim.kubelet import resizing
-from kubesim.testing import ClusterMachine, builders, invariants
+from kubesim.testing import builders, invariants
 from tests.cluster.test_storage import claim, driver, user
+from tests.property.controllers.write_checks import CheckedMachine
 
 pytestmark = pytest.mark.slow
 
 
-class OneNode(ClusterMachine):
+class OneNode(CheckedMachine):
     nodes = 1  # with 8 CPUs
     changes_nodes = False
 

@@ -1,12 +1,6 @@
 """Checks of what must hold once a cluster's controllers have finished their work: ``assert not invariants.broken(cluster.objects)``.
 
 Each check returns one message per violation. Calling a rule, such as ``REPLICAS(text)``, adds the rule's code and name to the text.
-
-A controller's write counts as a violation only if its caches were current. Each check in ``testing/invariants/controllers/`` states an
-invariant of the stored objects. A correct controller can break one while its cache lags: a ReplicaSet that was just scaled down may
-create one more Pod. So when a check fails, ``testing/invariants/at_writes.py:WriteChecks`` looks at the objects that the check read. If
-another client has changed one of them, and that change has not reached the controller's cache, the failure is ignored. The checks
-themselves need no code for lag.
 """
 
 from collections import Counter, defaultdict

@@ -13,10 +13,10 @@ from functools import partial
 from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.time import SECOND
 from kubesim.testing.convergence import has_schedule
-from kubesim.testing.invariants.at_writes import WriteChecks
 from kubesim.testing.invariants.contract import FINAL_CHECKS, Check
 from kubesim.testing.invariants.controllers.certificates import signer
 from kubesim.testing.invariants.exemptions import is_exempt
+from kubesim.testing.invariants.past_writes import PastWrites
 from kubesim.testing.invariants.state import Lister, State, Unknown, listed_or_empty
 from kubesim.testing.invariants.terms import describe
 from kubesim.types import Object
@@ -76,9 +76,8 @@ def _known_objects(objects: Lister, resource: str) -> list[Object]:
 
 
 def add_history(state: State, cluster: Cluster) -> None:
-    """Add what two checks need to know of the past. That is known only if ``WriteChecks`` observes the writes."""
-    # ``audit`` lists the observers of the apiserver's writes. ``WriteChecks`` is the one that checks invariants at each write.
-    followers = [each for each in cluster.apiserver.audit if isinstance(each, WriteChecks)]
+    """Add what two checks need to know of the past. That is known only if ``PastWrites`` is among the apiserver's observers."""
+    followers = [each for each in cluster.apiserver.audit if isinstance(each, PastWrites)]
     if followers:
         state.lost_while_ready = followers[0].lost_while_ready
         state.deserted_owners = followers[0].deserted_owners

@@ -1,4 +1,4 @@
-"""``StrictMachine``: a ``ClusterMachine`` whose exemptions are no wider than upstream needs, and which also checks the kubelets.
+"""``StrictMachine``: a ``CheckedMachine`` whose exemptions are no wider than upstream needs, and which also checks the kubelets.
 
 Users' machines do not get these checks, since a correct webhook, container script or client of theirs could fail them.
 """
@@ -8,10 +8,8 @@ from contextlib import suppress
 from kubesim.api import meta
 from kubesim.cluster.applying.apply import USER
 from kubesim.kernel.time import SECOND, parse_time
-from kubesim.testing import ClusterMachine
 from kubesim.testing.invariants import rules
-from kubesim.testing.invariants.at_writes import VERBS, WriteChecks
-from kubesim.testing.invariants.contract import Check
+from kubesim.testing.invariants.contract import FINAL_CHECKS, Check
 from kubesim.testing.invariants.controllers.cron_jobs import _last_due, _misses_no_run
 from kubesim.testing.invariants.controllers.stateful_sets import _claim_names, _Set
 from kubesim.testing.invariants.final_checks import _run
@@ -22,27 +20,15 @@ from tests.property.controllers.kubelet_checks import unfinished_work, writes_po
 from tests.property.controllers.live_reads import LIVE_READ_CHECKS
 from tests.property.controllers.stale_caches import UNSEEN_CHANGES, name_of
 from tests.property.controllers.transition_times import assert_no_transition_runs_backwards
+from tests.property.controllers.write_checks import VERBS, CheckedMachine, WriteChecks
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint, zone_of
 
 NODE_CONTROLLER = "node-lifecycle-controller"
 EXPECTING_CONTROLLERS = ("replicaset-controller", "replicationcontroller-controller")
 TAINT_INTERVAL_NS = 10 * SECOND
-
-
-class StrictMachine(ClusterMachine):
-    """The cluster must have one control plane."""
-
-    def setup(self):
-        audit = self.cluster.apiserver.audit
-        [lenient] = [each for each in audit if isinstance(each, WriteChecks)]
-        audit.remove(lenient)
-        self.cluster.parts.controllers.observers.remove(lenient._on_reconcile)
-        self.checks = StrictChecks(self.cluster)
-        self.checks.attach()
-
-    def heal(self):
-        super().heal()
-        self.checks.assert_no_work_is_left(is_healed=True)
+# A cluster does not converge while a Job's Pods run. These final checks hold even then, unless the controller has set a timer.
+WORKLOAD_CONTROLLERS = ("deployment-controller", "statefulset-controller", "daemonset-controller", "job-controller")
+CHECKS_WITHOUT_A_TIMER = [each for each in FINAL_CHECKS if each.controller in WORKLOAD_CONTROLLERS and not each.is_prompt]
 
 
 class StrictChecks(WriteChecks):
@@ -105,6 +91,9 @@ class StrictChecks(WriteChecks):
             Check(rules.REPLICAS, "statefulset-controller", STATEFUL_SETS, _waits_only_for_a_stale_claim, is_prompt=True),
         ):
             problems += _run(check, state, cluster)
+        if not is_healed and not cluster.converged:
+            for check in CHECKS_WITHOUT_A_TIMER:
+                problems += _run(check, state, cluster)
         if is_healed or cluster.converged:
             problems += _run(Check(rules.NODE_TAINTS, NODE_CONTROLLER, "nodes", _taints_unless_its_zone_is_stopped), state, cluster)
             for kubelet in cluster.parts.kubelets.nodes.values():
@@ -118,6 +107,16 @@ class StrictChecks(WriteChecks):
         due_ns = _last_due(cron_job, state.seconds_since(0) - 1) * SECOND
         if due_ns > seen_ns and not meta.is_terminating(cron_job):
             yield from _misses_no_run(state, meta.with_metadata(cron_job, generation=1))
+
+
+class StrictMachine(CheckedMachine):
+    """The cluster must have one control plane."""
+
+    checks_type = StrictChecks
+
+    def heal(self):
+        super().heal()
+        self.checks.assert_no_work_is_left(is_healed=True)
 
 
 def _assert_each_container_is_complete(pod):

@@ -4,7 +4,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from kubesim.faults.registry import all_kinds
-from kubesim.testing import ClusterMachine, builders, strategies
+from kubesim.testing import builders, strategies
+from tests.property.controllers.write_checks import CheckedMachine
 from tests.property.machines.programs import KopfOperator, Reconciler, SpawnedClient
 
 CLOUD_KINDS = ("stock-out", "spot-interruption")
@@ -39,7 +40,7 @@ class ReconcilerWithFurtherKinds(Reconciler):
     fault_kinds = FURTHER_KINDS
 
 
-class SpotNodes(ClusterMachine):
+class SpotNodes(CheckedMachine):
     nodes = 1
     cluster_options = {"autoscaler": "cluster-autoscaler", "pools": [SPOT_POOL]}  # noqa: RUF012
     fault_kinds = (*CLOUD_KINDS, "cordon-node", "drain-node", "random-failures", "memory-pressure")

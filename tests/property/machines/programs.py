@@ -11,7 +11,8 @@ from kubernetes import client, config
 from urllib3.exceptions import HTTPError
 
 from kubesim.etcd import Key, Put, Unavailable
-from kubesim.testing import ClusterMachine, QuorumMachine, strategies
+from kubesim.testing import QuorumMachine, strategies
+from tests.property.controllers.write_checks import CheckedMachine
 
 FIELDS = {
     "replicas": {"type": "integer", "minimum": 0, "maximum": 5},
@@ -87,7 +88,7 @@ def declare_handlers():
         write_page(body)
 
 
-class Sites(ClusterMachine):
+class Sites(CheckedMachine):
     def setup(self):
         self.cluster.apply(DEFINITION)
         self.names = set()

@@ -3,16 +3,17 @@
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
-from kubesim.testing import ClusterMachine, builders, strategies
+from kubesim.testing import builders, strategies
+from tests.property.controllers.write_checks import CheckedMachine
 
 
-class Deployments(ClusterMachine):
+class Deployments(CheckedMachine):
     @rule(deployment=strategies.deployments())
     def apply(self, deployment):
         self.cluster.apply(deployment)
 
 
-class Rollouts(ClusterMachine):
+class Rollouts(CheckedMachine):
     """Edits follow each other so closely that they meet unfinished rollouts."""
 
     @rule(history=strategies.histories(node_count=3, steps_max=4))
@@ -26,7 +27,7 @@ class Rollouts(ClusterMachine):
         self.cluster.run_for(f"{pause}ms")
 
 
-class Workloads(ClusterMachine):
+class Workloads(CheckedMachine):
     @rule(workload=strategies.replica_sets() | strategies.replication_controllers() | strategies.stateful_sets() | strategies.daemon_sets())
     def serve(self, workload):
         self.cluster.apply(workload)
@@ -36,7 +37,7 @@ class Workloads(ClusterMachine):
         self.cluster.apply(workload)
 
 
-class Constraints(ClusterMachine):
+class Constraints(CheckedMachine):
     @rule(obj=strategies.pods(constraints=True) | strategies.workloads(constraints=True))
     def apply(self, obj):
         self.cluster.apply(obj)
@@ -48,7 +49,7 @@ class Constraints(ClusterMachine):
             self.cluster.add_nodes([node])
 
 
-class Applications(ClusterMachine):
+class Applications(CheckedMachine):
     @rule(objects=strategies.applications())
     def apply(self, objects):
         self.cluster.apply(objects)
@@ -58,7 +59,7 @@ class Applications(ClusterMachine):
         self.cluster.inject(**fault)
 
 
-class Lifecycles(ClusterMachine):
+class Lifecycles(CheckedMachine):
     @rule(steps=strategies.lifecycles(steps_max=6))
     def play(self, steps):
         for step in steps:

@@ -1,4 +1,4 @@
-"""Checks each write of a built-in controller against the stored objects.
+"""Checks each write of a built-in controller against the stored objects. Only kubesim can break these rules, so users do not pay for them.
 
 A controller decides from its caches, which may lag. So a violation counts only if the caches had every change by others to the
 objects that the check has read. Since Kubernetes 1.36, a controller must wait for its own earlier writes, so those exempt it from nothing.
@@ -11,12 +11,13 @@ from kubesim._core.observe.tally import WriteObserver
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
-from kubesim.testing.invariants import controllers  # noqa: F401 (registers the checks)
+from kubesim.testing import ClusterMachine
 from kubesim.testing.invariants.admission import may_mutate
 from kubesim.testing.invariants.contract import AT_WRITES, Check
+from kubesim.testing.invariants.final_checks import is_from_dump
 from kubesim.testing.invariants.job_terms import spoils_count
-from kubesim.testing.invariants.state import REPLICA_SETS, RESOURCES, State, Write, controller_uid
-from kubesim.testing.invariants.terms import condition, describe, has, taints
+from kubesim.testing.invariants.state import RESOURCES, State, Write, controller_uid
+from kubesim.testing.invariants.terms import describe, taints
 from kubesim.types import Object
 
 OBJECTS_MAX = 100  # in one read of a check; without a limit, the cost of a workload would grow with the square of its Pods
@@ -36,8 +37,6 @@ class WriteChecks(WriteObserver):
 
     def __init__(self, cluster: Cluster) -> None:
         self.resources = frozenset(RESOURCES.values())
-        self.lost_while_ready: set[str] = set()  # as in ``State``
-        self.deserted_owners: set[str] = set()  # likewise
         self._plane = cluster.parts
         self._manager = cluster.parts.controllers
         self._state = State(cluster.apiserver.peek_all, release=cluster.config.release)
@@ -75,11 +74,6 @@ class WriteChecks(WriteObserver):
         finally:
             if resource == "nodes":
                 self._follow_taints(key, write, time_ns)
-                self._follow_readiness(key, write)
-            elif resource == REPLICA_SETS:
-                self.deserted_owners.discard(metadata["uid"])
-            elif resource == "pods" and old:
-                self._follow_pod(write, request.user)
             self._state.put(resource, key, stored)
             self._log[resource].append(_Logged(revision, write, self._reconcile if is_reconcile else None))
 
@@ -120,7 +114,7 @@ class WriteChecks(WriteObserver):
         return all(self._has_seen(*each) for each in reads)
 
     def _is_excused_by_lag(self, check: Check, write: Write) -> bool:
-        """Any check may be, here. kubesim's own tests narrow this."""
+        """Any check may be, here. ``strict.py`` narrows this."""
         return not self._had_current_caches(write)
 
     def _is_to_blame(self, check: Check, write: Write) -> bool:
@@ -171,29 +165,24 @@ class WriteChecks(WriteObserver):
         is_same_key = reconcile[:3] == self._reconcile[:3]
         return reconcile is self._reconcile or (is_same_key and not is_removal and self._manager.reads_own_writes)
 
-    def _follow_readiness(self, name: str, write: Write) -> None:
-        if condition(write.new, "Ready").get("status") != "Unknown":
-            self.lost_while_ready.discard(name)
-        elif has(write.old, "Ready"):
-            self.lost_while_ready.add(name)
-
-    def _follow_pod(self, write: Write, user: str) -> None:
-        """Note the two changes of a Pod that, as upstream, wake no controller."""
-        if meta.is_terminating(write.old) and controller_uid(write.old) != controller_uid(write.new):
-            self.deserted_owners.add(controller_uid(write.old))
-        # A kubelet that is back may report its Pods as ready, and fail again before it has reported its node.
-        node_name = user.removeprefix("system:node:")
-        if node_name in self.lost_while_ready:
-            kubelet = self._plane.kubelets.nodes.get(node_name)
-            if kubelet is not None and kubelet.alive and kubelet.connected:
-                self.lost_while_ready.remove(node_name)
-
     def _follow_taints(self, name: str, write: Write, time_ns: int) -> None:
         """A toleration begins again only if the controller could see the node without taints."""
         if not taints(write.new, "NoExecute") or taints(write.old, "NoExecute"):
             return
         if self._has_seen("nodes", name):
             self._state.tainted_since_ns[name] = time_ns
+
+
+class CheckedMachine(ClusterMachine):
+    """The base of kubesim's own properties: a ``ClusterMachine`` that also checks the writes of the built-in controllers."""
+
+    checks_type = WriteChecks
+
+    def _kubesim_observe_writes(self, cluster):
+        super()._kubesim_observe_writes(cluster)
+        if not is_from_dump(cluster):
+            self.checks = self.checks_type(cluster)
+            self.checks.attach()
 
 
 def _finalized(obj: Object) -> Object:
