@@ -17,7 +17,8 @@ For example, a Deployment is scaled to five replicas while a node fails. In the 
 
 Each class below is a Hypothesis state *machine*, whose rules are the steps of one theme. Its base class adds faults and the passing of
 time, and checks each write. At the end of an example, ``teardown`` heals the faults, waits for convergence, and calls ``check_converged``.
-``ClusterMachine`` is the public base class, and ``StrictMachine`` adds checks of the built-in controllers.
+``ClusterMachine`` is the public base class. ``CheckedMachine`` also checks the built-in controllers' writes, and ``StrictMachine`` narrows
+the exemptions.
 """
 
 from functools import partial
@@ -44,9 +45,11 @@ from tests.property.controllers.convergence_inputs import (
     FAULT_KINDS,
     SEEDS,
     component_faults,
+    has_changes,
     lifecycle_count,
     lifecycle_share,
     nodes_in,
+    trip_count,
     with_recreate,
 )
 from tests.property.controllers.end_states import Outcome, assert_desired_and_idle, assert_idle, resume_stalled_rollouts
@@ -54,12 +57,14 @@ from tests.property.controllers.further_themes import BRIEF_JOB, EXTENDED_THEMES
 from tests.property.controllers.lifecycle import assert_kept, check_lifecycle, check_with_broken_watches
 from tests.property.controllers.obstacles import NODE_CHANGES, OBSTACLES
 from tests.property.controllers.resizes import check_resizes
+from tests.property.controllers.round_trips import TRIP_THEMES, UndoneEdits, round_trips
 from tests.property.controllers.strict import StrictMachine
 from tests.property.controllers.templates import with_a_named_container, with_drawn_template, with_drawn_templates
 from tests.property.controllers.write_checks import CheckedMachine
 from tests.property.controllers.zones import are_evictions_stopped, evicting_taint
 from tests.property.kubelet import node_histories
-from tests.property.seeded import check_steps, drawing, for_seeds
+from tests.property.seeded import check_steps, drawing, for_seeds, repeats_one_seed
+from tests.samples import sample_size
 
 NODE_COUNT = StrictMachine.nodes
 EXAMPLES = settings().max_examples  # ``make soak`` has ten times as many
@@ -121,7 +126,7 @@ class Applications(StrictMachine):
 
 
 class Workloads(CheckedMachine):
-    """Any workload or Pod that the public strategies draw, with only the checks that a user's machine gets."""
+    """Any workload or Pod that the public strategies draw, with the exemptions that a user's machine gets."""
 
     @rule(obj=strategies.workloads(constraints=True) | strategies.pods(constraints=True))
     def apply(self, obj):
@@ -148,11 +153,26 @@ def test_every_controller_keeps_its_invariants(theme):
     """
 
     @settings(SETTINGS, max_examples=lifecycle_count(theme) * EXAMPLES // 100)
-    @given(lifecycles_of(EXTENDED_THEMES, theme, steps_max=30).map(with_drawn_templates))
+    @given(lifecycles_of(EXTENDED_THEMES, theme, steps_max=30).filter(has_changes).map(with_drawn_templates))
     def check(steps):
         check_lifecycle(steps)
 
     check()
+
+
+@pytest.mark.sampled(1 / 4)
+@pytest.mark.parametrize("name", TRIP_THEMES)
+def test_no_controller_keeps_anything_of_an_undone_edit(name):
+    """Each mutable field makes round trips while its object is at work. An edit that changes nothing tests nothing, so they are counted."""
+    theme = TRIP_THEMES[name]
+    edits = UndoneEdits(theme)
+
+    @for_seeds(count=trip_count(name))
+    def check(seed):
+        check_steps(partial(check_lifecycle, observers=[edits], options=theme.options), round_trips(theme, seed))
+
+    check()
+    assert repeats_one_seed() or edits.rarer_than(sample_size(trip_count(name))) == {}
 
 
 @for_seeds(count=6)

@@ -19,6 +19,11 @@ LIFECYCLE_COUNTS = {
     "Deployment": 27, "StatefulSet": 27, "DaemonSet": 25, "Job": 38, "ReplicationController": 10, "HorizontalPodAutoscaler": 10,
     "Namespace": 10, "CSIDriver": 12, "ResourceClaim": 10, "ClusterRole": 8,
 }  # fmt: skip
+# Those of the short suite. With fewer, "StatefulSet", "Service" and "Node" would each miss a planted bug.
+SHORT_COUNTS = {
+    "Deployment": 6, "StatefulSet": 13, "DaemonSet": 6, "Job": 9, "Service": 6, "Node": 6, "ReplicationController": 2,
+    "HorizontalPodAutoscaler": 2, "Namespace": 2, "CSIDriver": 2, "ResourceClaim": 2, "ClusterRole": 2,
+}  # fmt: skip
 
 
 def lifecycle_count(theme):
@@ -26,8 +31,18 @@ def lifecycle_count(theme):
 
 
 def lifecycle_share(theme):
-    """Return the share of a theme's lifecycles that the short suite runs. In three themes, a quarter would miss a planted bug."""
-    return 1 / 2 if theme in ("StatefulSet", "Service", "Node") else 1 / 4
+    """Return the share of a theme's lifecycles that the short suite runs. The count is rounded up."""
+    return (SHORT_COUNTS.get(theme, 3) - 0.5) / lifecycle_count(theme)
+
+
+def has_changes(steps):
+    """Hypothesis begins with zero bytes, which drop every step after the creation. That lifecycle must not count as an example."""
+    return any(step.operation != "add" for step in steps)
+
+
+def trip_count(theme):
+    """Return how many lifecycles of round trips a theme gets. The short suite runs a quarter."""
+    return 8 if theme == "Job" else 4
 
 
 @st.composite

@@ -143,7 +143,7 @@ def check_with_broken_watches(steps, seed):
     assert reader.known == {pod["metadata"]["name"]: int(pod["metadata"]["resourceVersion"]) for pod in pods}
 
 
-def check_lifecycle(steps, options=None):
+def check_lifecycle(steps, options=None, observers=()):
     """The cluster's options follow from the objects, so that hypothesis need draw nothing else, and they stay while it drops steps."""
     seed = crc32(repr(steps[1]).encode())
     machine = StrictMachine()
@@ -155,6 +155,8 @@ def check_lifecycle(steps, options=None):
     if is_json:
         store_as_json(cluster)
     expose_to_api_faults(cluster)
+    for observer in observers:
+        cluster.apiserver.audit.append(observer)
     checks = machine.checks
     writes = 0
     for step in with_timed_refusals(steps, refuses_at_once=seed % 5 < 2):

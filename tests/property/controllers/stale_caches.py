@@ -1,4 +1,4 @@
-"""The checks at writes that a lagging cache may excuse in our own tests. In a user's machine, it excuses every check.
+"""The checks at writes that a lagging cache may excuse in a ``StrictMachine``. In a ``CheckedMachine``, it excuses every check.
 
 A check that is not listed must hold however late the events come. That is so if the write names the ``resourceVersion`` that the
 controller has seen, if upstream first asks the apiserver, or if it remembers its own requests, as it does for attachments.
@@ -14,6 +14,7 @@ UNSEEN_CHANGES = {
     "cron_jobs._deletes_for_a_reason": "the policy or a history limit is edited",
     "cron_jobs._follows_its_policy": "the CronJob is suspended",
     "cron_jobs._starts_on_time": "the schedule is edited",
+    "cron_jobs._uses_its_template": "the template is edited",
     "daemon_sets._counts": "a Pod's readiness changes",
     "daemon_sets._creates_only_missing_pods": "the node is tainted",
     "daemon_sets._deletes_for_a_reason": "another Pod becomes unavailable",

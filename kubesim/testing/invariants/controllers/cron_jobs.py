@@ -9,7 +9,7 @@ from kubesim.kernel.time import SECOND, parse_time
 from kubesim.testing.invariants import rules
 from kubesim.testing.invariants.contract import Checks, Problems
 from kubesim.testing.invariants.state import CRON_JOBS, JOBS, State, Unknown, Write, controller_uid
-from kubesim.testing.invariants.terms import describe, field, has, is_finished
+from kubesim.testing.invariants.terms import describe, field, has, images, is_finished
 from kubesim.types import Object
 
 checks = Checks("cronjob-controller", CRON_JOBS)
@@ -75,6 +75,15 @@ def _starts_on_time(state: State, cron_job: Object, job: Object) -> Problems:
         yield "is not for the latest scheduled time, or repeats it"
     if now - due > cron_job["spec"].get("startingDeadlineSeconds", now):
         yield f"is {now - due} s late, more than startingDeadlineSeconds"
+
+
+@checks.at_child(rules.SCHEDULES, "create", resource=JOBS)
+def _uses_its_template(state: State, cron_job: Object, job: Object) -> Problems:
+    """A new Job has the Pods of the present ``jobTemplate``."""
+    wanted = cron_job["spec"]["jobTemplate"]["spec"]["template"]
+    made = job["spec"]["template"]
+    if images(made) != images(wanted) or field(made, "metadata", "annotations") != field(wanted, "metadata", "annotations"):
+        yield "is not made from the jobTemplate"
 
 
 @checks.at_write(rules.SCHEDULES, "status")

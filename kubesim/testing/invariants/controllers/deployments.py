@@ -206,6 +206,8 @@ def _reports_its_conditions(state: State, deployment: Object) -> Problems:
         return
     if deployment["spec"].get("paused") and reason not in ("DeploymentPaused", TIMED_OUT):
         yield f"is paused, but reports {reason}"
+    if not deployment["spec"].get("paused") and reason == "DeploymentPaused":
+        yield f"is resumed, but reports {reason}"
     if not _is_rolling_out(state, deployment):
         return
     if has(deployment, "ReplicaFailure") != any(has(each, "ReplicaFailure") for each in state.children(deployment, REPLICA_SETS)):

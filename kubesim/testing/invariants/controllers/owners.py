@@ -4,7 +4,7 @@ from kubesim.api import meta
 from kubesim.testing.invariants import rules
 from kubesim.testing.invariants.contract import CREATE_POD, DELETE_POD, Checks, Problems
 from kubesim.testing.invariants.state import REPLICA_SETS, RESOURCES, State, Unknown, Write, controller_uid
-from kubesim.testing.invariants.terms import describe, images, is_active, is_finished, selects
+from kubesim.testing.invariants.terms import describe, field, images, is_active, is_finished, selects
 from kubesim.types import Object
 
 collector = Checks("garbage-collector-controller", "")
@@ -28,8 +28,15 @@ def _creates_its_own(state: State, owner: Object, child: Object) -> Problems:
         yield f"belongs to {describe(owner)}, which is being deleted"
     if controller_uid(child) != meta.uid_of(owner) or not selects(owner, child):
         yield f"is not controlled and selected by {describe(owner)}"
-    if owner["kind"] not in ("Deployment", "StatefulSet") and images(child) != images(owner["spec"]["template"]):
+    if owner["kind"] not in ("Deployment", "StatefulSet") and not _is_made_from(owner["spec"]["template"], child):
         yield f"is not made from the template of {describe(owner)}"
+
+
+def _is_made_from(template: Object, pod: Object) -> bool:
+    """The controller and admission add annotations."""
+    has_annotations = field(template, "metadata", "annotations", default={}).items() <= meta.annotations_of(pod).items()
+    has_selector = field(pod, "spec", "nodeSelector", default={}) == field(template, "spec", "nodeSelector", default={})
+    return images(pod) == images(template) and has_annotations and has_selector
 
 
 def _deletes_its_own(state: State, owner: Object, child: Object) -> Problems:
