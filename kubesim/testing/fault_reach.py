@@ -95,6 +95,11 @@ class FaultReach:
         needs_time = is_pause_of_program or (fault.kind.name == STUCK_TERMINATION and bool(programs))
         return not needs_time or fault.duration_ns is None or fault.duration_ns > EXPIRING_NS_MAX
 
+    def stuck_time_left_ns(self) -> int:
+        """Return for how long the stuck terminations still last that ``heal`` would leave alone."""
+        active = [each.fault for each in self._cluster.faults.remainders() if each.has_begun and not self.should_end_early(each.fault)]
+        return max((each.duration_ns or 0 for each in active if each.kind.name == STUCK_TERMINATION), default=0)
+
     def restart_programs_with_lost_events(self) -> None:
         """Make them list again. No real watch loses an event, so a correct program need not notice that."""
         wait_ns = self._cluster.supervisor.faults.request_delay_until_ns - self._cluster.kernel.now_ns

@@ -26,6 +26,7 @@ from kubesim.cluster.cluster import REJECTIONS_MAX, Cluster, NotConverged
 from kubesim.cluster.config import Nodes
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.faults.registry import all_kinds
+from kubesim.kernel.time import SECOND
 from kubesim.testing import invariants, strategies
 from kubesim.testing.convergence import converge, has_schedule, is_flood, is_hot_loop
 from kubesim.testing.endless_retries import RetryLimit
@@ -334,12 +335,21 @@ class ClusterMachine(HealingMachine, is_built_in=True):
     def _kubesim_finish(self) -> None:
         """Heal and check. Then check that the named faults can be drawn, and that the controllers work."""
         self.__reach.look_for_targets(self.fault_kinds)
+        self.__check_while_pods_are_stuck()
         super()._kubesim_finish()
         self.__reach.look_for_targets(self.fault_kinds)  # in a short example, the Pods of ``setup`` appear only while it heals
         self.__report_faults()
         health = self.__health_check
         if health is not None and self.cluster.supervisor.controllers:
             self.__check_health(health)
+
+    def __check_while_pods_are_stuck(self) -> None:
+        """Check the user's invariants just before a stuck termination ends. Few examples last until an operator has given up on a Pod."""
+        if self.invariants and (left_ns := self.__reach.stuck_time_left_ns()):
+            self.__run_for(f"{(left_ns - 1) // SECOND}s")
+            for each in self.invariants:
+                if all(condition(self) for condition in each.preconditions):
+                    each.function(self)
 
     def __report_faults(self) -> None:
         if self.cluster.supervisor.controllers:

@@ -11,7 +11,19 @@ from hypothesis.stateful import invariant, rule, run_state_machine_as_test
 from kubesim import ApiError
 from kubesim.controllers.common.owned_pods import is_ready
 from kubesim.testing import ClusterMachine, builders, explore
-from tests.testing.controllers.kit import definition, ensure, for_site, is_deleted, make, name_of, set_status, site, story, violation
+from tests.testing.controllers.kit import (
+    definition,
+    ensure,
+    for_site,
+    is_deleted,
+    make,
+    name_of,
+    set_status,
+    site,
+    story,
+    uid_of,
+    violation,
+)
 
 pytestmark = pytest.mark.slow
 EXAMPLES = settings(max_examples=100, phases=[Phase.generate], deadline=None, database=None, derandomize=True, report_multiple_bugs=False)
@@ -27,7 +39,7 @@ def is_serving(pod):
     return pod and is_ready(pod) and not is_deleted(pod)
 
 
-def rolling(is_fixed):
+def rolling(is_fixed, on_stop=lambda uid: None):
     @for_site
     def reconcile(client, obj):
         spec = {"containers": [{"name": "db", "image": obj["spec"]["image"]}]}
@@ -35,7 +47,8 @@ def rolling(is_fixed):
         outdated = [pod for pod in pods if pod["spec"]["containers"][0]["image"] != obj["spec"]["image"] and not is_deleted(pod)]
         awaited = [pod for pod in pods if not is_serving(pod) and pod not in outdated and (is_fixed or not has_timed_out(client, pod))]
         if outdated and not awaited:
-            client.delete("Pod", name_of(outdated[0]), preconditions={"uid": outdated[0]["metadata"]["uid"]})
+            client.delete("Pod", name_of(outdated[0]), preconditions={"uid": uid_of(outdated[0])})
+            on_stop(uid_of(outdated[0]))
         return "1m" if outdated else None
 
     return reconcile
@@ -86,17 +99,31 @@ class Roll(ClusterMachine):
 
     def setup(self):
         self.version = 1
-        story(rolling(self.is_fixed), site(image="db:1"), owns=["Pod"])(self.cluster)
+        self.stopped_uids = set()
+        story(rolling(self.is_fixed, self.stopped_uids.add), site(image="db:1"), owns=["Pod"])(self.cluster)
 
     @invariant()
     def one_replica_is_stopped_at_a_time(self):
-        stuck = {each["involvedObject"]["uid"] for each in self.cluster.list("Event") if each["reason"] == "FailedKillPod"}
-        assert sum(pod["metadata"]["uid"] in stuck for pod in self.cluster.list("Pod")) <= 1, "both replicas are down"
+        """A fault may delete both replicas too, so only the controller's own deletions count."""
+        assert sum(uid_of(pod) in self.stopped_uids for pod in self.cluster.list("Pod")) <= 1, "both replicas are down"
 
     @rule()
     def upgrade(self):
         self.version += 1
         self.cluster.apply(site(image=f"db:{self.version}"))
+
+
+class PatientRoll(Roll):
+    is_fixed = True
+
+
+def test_a_machine_finds_a_roll_that_gives_up_on_a_pod():
+    with pytest.raises(AssertionError, match="both replicas are down"):
+        run_state_machine_as_test(Roll, settings=EXAMPLES)
+
+
+def test_a_machine_passes_a_roll_that_waits():
+    run_state_machine_as_test(PatientRoll, settings=settings(EXAMPLES, max_examples=15))
 
 
 # A leader goes on working after its Lease has expired.

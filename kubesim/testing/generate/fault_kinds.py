@@ -22,7 +22,7 @@ Parameters = st.SearchStrategy[Object]
 SHORT_DURATIONS = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
 LONG_DURATIONS = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
 PRESSURE_DURATIONS = st.integers(11, 400).map("{}s".format)  # a kubelet looks for pressure every 10 s
-STUCK_DURATIONS = any_of("7m", "15m", "90s")  # may outlast the time for which an operator waits for a Pod to stop
+STUCK_DURATIONS = any_of("7m", "15m")  # may outlast the time for which an operator waits for a Pod to stop
 LATENCIES = ("3s", "300ms", "20ms")
 
 
@@ -33,6 +33,7 @@ class Targets:
     programs: Names = ()  # the user's
     components: Names = ()  # the built-in ones
     lease_seconds: int = 0  # how long the longest of the programs' Leases lasts; 0 if they have none
+    leaders: Names = ()  # the programs that a Lease names as its holder
     nodes: Names = ()
     pod_labels: tuple[tuple[str, str], ...] = ()  # a namespace, and "key=value"
     pools: Names = ()  # of a node autoscaler
@@ -71,12 +72,13 @@ TWO_MEMBERS = Need("several members of etcd: control_planes = 3, or a quorum's m
 
 
 class Row(NamedTuple):
-    """How to draw one kind of fault. A quorum ignores ``durations`` and ``is_favoured``; see ``quorum_faults.py``."""
+    """How to draw one kind of fault. A quorum ignores ``durations`` and ``extra_share``; see ``quorum_faults.py``."""
 
     need: Need
     parameters: Callable[[Targets], Parameters]
     durations: st.SearchStrategy[str] = SHORT_DURATIONS
-    is_favoured: Callable[[Targets], object] = lambda targets: False  # it is drawn more often, since no other kind finds its bugs
+    # How often it is drawn in addition, as a share of all kinds. That is for a kind whose bugs no other kind finds.
+    extra_share: Callable[[Targets], float] = lambda targets: 0
 
 
 def _fields(**values: st.SearchStrategy[Any]) -> Parameters:
@@ -114,8 +116,8 @@ def _pause(targets: Targets) -> Parameters:
     """If the programs have a Lease, most pauses hold one of them up until a rival has had the time to take that over."""
     if not targets.lease_seconds:
         return _process(targets)
-    long_pause = _fields(component=any_of(*targets.programs), duration=st.just(f"{3 * targets.lease_seconds}s"))
-    return any_of(long_pause, long_pause, _process(targets)).flatmap(lambda parameters: parameters)
+    long_pause = _fields(component=any_of(*(targets.leaders or targets.programs)), duration=st.just(f"{3 * targets.lease_seconds}s"))
+    return any_of(True, True, True, False).flatmap(lambda is_long: long_pause if is_long else _process(targets))
 
 
 def _stale_restart(targets: Targets) -> Parameters:
@@ -225,7 +227,7 @@ _long_row = partial(Row, durations=LONG_DURATIONS)
 # A failure shrinks towards the first rows.
 ROWS: dict[str, Row] = {
     "crash": Row(NOTHING, _process),
-    "pause": Row(NOTHING, _pause, is_favoured=lambda targets: targets.lease_seconds),
+    "pause": Row(NOTHING, _pause, extra_share=lambda targets: 1 if targets.lease_seconds else 0),
     "lose-quorum": Row(NOTHING, _lost_quorum),
     **{kind: Row(PROGRAM, _api_fault) for kind in API_KINDS},
     "fail-host": Row(HOST, _failed_host),
@@ -245,7 +247,7 @@ ROWS: dict[str, Row] = {
     "crash-loop": _long_row(POD, _pods),
     "oom": _long_row(POD, _pods),
     "kill-pods": _long_row(POD, partial(_pods, count=st.integers(1, 3))),
-    STUCK_TERMINATION: Row(POD, _pods, STUCK_DURATIONS, is_favoured=lambda targets: targets.programs),
+    STUCK_TERMINATION: Row(POD, _pods, STUCK_DURATIONS, extra_share=lambda targets: 1 / 3 if targets.programs else 0),
     api.CONFLICT: Row(PROGRAM, _conflict),
     api.STALE: Row(PROGRAM, _stale_read),
     **{kind: Row(PROGRAM, _api_fault) for kind in api.KINDS if kind not in (*API_KINDS, api.CONFLICT, api.STALE)},

@@ -14,7 +14,6 @@ from kubesim.testing.generate.objects import any_of
 from kubesim.types import Object
 
 HOST_LATENCIES = ("80ms",)
-FAVOURED_SHARE = 1 / 4  # of the number of kinds, the further chances that a favoured kind gets
 DEFAULT_LEASE_SECONDS = 15  # that of client-go's leader election
 BUILT_IN_LEASES = ("kube-scheduler", "kube-controller-manager", "apiserver-")
 
@@ -27,9 +26,8 @@ def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchS
     targets = targets_of(cluster)
     wanted = DEFAULT_KINDS if kinds is None else [kind for kind in ROWS if kind in kinds]
     possible = tuple(kind for kind in wanted if ROWS[kind].need.is_met(targets))
-    favoured = tuple(kind for kind in possible if ROWS[kind].is_favoured(targets))
-    weighted = possible + favoured * int(len(possible) * FAVOURED_SHARE)
-    return _faults(targets, weighted) if possible else st.nothing()
+    extra = tuple(kind for kind in possible for _ in range(int(len(possible) * ROWS[kind].extra_share(targets))))
+    return _faults(targets, possible + extra) if possible else st.nothing()
 
 
 @st.composite
@@ -51,10 +49,14 @@ def targets_of(cluster: Cluster) -> Targets:
     components = (*CONTROL_PLANE, "kubelet") if nodes else CONTROL_PLANE
     etcd_hosts = [name for name, host in hosts.items() if "etcd" in host.processes]
     placements = [(name, process) for name, host in hosts.items() for process in host.processes]
+    programs = tuple(cluster.supervisor.controllers)
+    leases = _own_leases(cluster) if programs else []
+    holders = {each.get("holderIdentity") for each in leases}
     return Targets(
-        programs=tuple(cluster.supervisor.controllers),
+        programs=programs,
         components=components,
-        lease_seconds=_lease_seconds(cluster) if cluster.supervisor.controllers else 0,
+        lease_seconds=max((each.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS for each in leases), default=0),
+        leaders=tuple(name for name in programs if name in holders),
         nodes=nodes,
         pod_labels=_pod_labels(cluster),
         pools=tuple(dict.fromkeys(pools)),
@@ -67,11 +69,10 @@ def targets_of(cluster: Cluster) -> Targets:
     )
 
 
-def _lease_seconds(cluster: Cluster) -> int:
-    """Return how long the longest Lease lasts, apart from those of nodes and of the control plane; 0 if there is no other."""
+def _own_leases(cluster: Cluster) -> list[Object]:
+    """Return the specs of the Leases, apart from those of nodes and of the control plane."""
     leases = (each for each in cluster.objects(LEASES) if meta.namespace_of(each) != "kube-node-lease")
-    specs = (each.get("spec") or {} for each in leases if not meta.name_of(each).startswith(BUILT_IN_LEASES))
-    return max((each.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS for each in specs), default=0)
+    return [each.get("spec") or {} for each in leases if not meta.name_of(each).startswith(BUILT_IN_LEASES)]
 
 
 def _pod_labels(cluster: Cluster) -> tuple[tuple[str, str], ...]:
