@@ -18,7 +18,7 @@ from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
 from kubesim.kubelet.models.draws import Draws
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.node_conditions import has_unknown_readiness, reported_pressure
-from kubesim.kubelet.pod_state import RESUME, RUNNING, UPDATE
+from kubesim.kubelet.pod_state import EXITED, RESUME, RUNNING, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import image_name_of
 from kubesim.kubelet.saved import restored_exit
@@ -157,7 +157,11 @@ class AdoptingAgent(NodeAgent):
     def _resume(self, worker: PodWorker, saved: Object) -> None:
         """Set the timers that the previous kubelet would have had: exits, probes, back-offs, resizes and termination."""
         if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static and self.alive:
-            worker.handle((UPDATE, worker.pod, worker.state.parsed))
+            update = (UPDATE, worker.pod, worker.state.parsed)
+            if self._is_simulated and all(each.status == EXITED for each in worker.state.containers):
+                self.kernel.soon(worker.handle, update)  # only a fault has kept such a Pod, and the saved faults resume first
+            else:
+                worker.handle(update)
         elif self.alive:
             containers = worker.state.containers
             for each in containers:

@@ -10,7 +10,7 @@ says when the Pod's containers exit.
 from collections.abc import Iterator
 from functools import partial
 
-from kubesim.api.meta import uid_of
+from kubesim.api.meta import is_terminating, uid_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector
 from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, number, selector, text
@@ -151,7 +151,7 @@ def _stuck_termination(target: Target, parameters: Parameters, stream: Stream) -
     if any(_workers(target)):  # with no Pods yet, the fault is meant for future ones
         _warn_if_no_match(STUCK_TERMINATION, target, parameters)
     for worker in _workers(target):
-        if worker.state.terminating:
+        if is_terminating(worker.pod):
             hold(worker)
     target.kubelets.stop_listeners.append(on_stop)
     return end
