@@ -46,6 +46,6 @@ def test_a_missing_definition_is_recognized(quote):
 def test_only_an_error_of_the_clock_leads_to_a_second_build(monkeypatch, error, build_count):
     builds = []
     failed = subprocess.CompletedProcess([], 1, stderr=error)
-    monkeypatch.setattr(build, "command_with_clock", lambda *_: build.GoCommand([], {}))
+    monkeypatch.setattr(build, "build_command", lambda *_: build.GoCommand([], {}))
     monkeypatch.setattr(subprocess, "run", lambda command, **_: builds.append(command) or failed)
     assert (build.build(["."], print), len(builds)) == (1, build_count)

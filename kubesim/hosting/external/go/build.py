@@ -48,7 +48,7 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
     """Run ``go build`` and return its exit status. If the clock cannot be added, build without it and warn. Raises OSError."""
     with tempfile.TemporaryDirectory(prefix="kubesim-") as folder:
         try:
-            command = command_with_clock("build", [*arguments], Path(folder))
+            command = build_command([*arguments], Path(folder))
             result = subprocess.run(command.arguments, env=command.env, stderr=subprocess.PIPE, text=True, check=False)
             if result.returncode and not _is_error_in_source(result.stderr):
                 raise Unsupported(f"it does not compile with this Go version or package: {result.stderr.strip()}")
@@ -67,41 +67,74 @@ def _is_error_in_source(output: str) -> bool:
     return re.search(r"\.go:\d+:\d+: ", output) is not None and not is_about_clock
 
 
-def command_with_clock(verb: str, arguments: list[str], folder: Path, tested: Sequence[str] | None = None) -> GoCommand:
-    """Return the ``go build`` or ``go test`` that adds the clock, and write its overlay to ``folder``. Raises Unsupported.
-
-    For ``go test``, ``tested`` are those of the arguments that select the packages.
-    """
-    directory = _pop_flag(arguments, "C")
-    chdir_flag = ["-C", directory] if directory else []  # go wants this flag before all others
-    settings = json.loads(_run_go("env", *chdir_flag, "-json", "GOOS", "GOARCH", "GOVERSION", "GOFLAGS", "GOROOT", "GOMODCACHE"))
-    if (platform := f"{settings['GOOS']}/{settings['GOARCH']}") not in PLATFORMS:
-        raise Unsupported(f"it exists for {', '.join(PLATFORMS)} only, and the target is {platform}")
-    default_flags = shlex.split(settings["GOFLAGS"])
-    output = _pop_flag(arguments, "o")
-    overlay = _user_overlay(_pop_flag(arguments, "overlay") or _pop_flag(default_flags, "overlay"), directory)
-    packages = _list_packages(chdir_flag, arguments if tested is None else tested)
-    packages = [each for each in packages if (each["Name"] == "main" if tested is None else _test_package(each))]
+def build_command(arguments: list[str], folder: Path) -> GoCommand:
+    """Return the ``go build`` that adds the clock to each main package, and write its overlay to ``folder``. Raises Unsupported."""
+    command = _ClockCommand(arguments, folder)
+    packages = [package for package in _list_packages(command.chdir_flag, arguments) if package["Name"] == "main"]
     if not packages:
-        raise Unsupported("no main package is named" if tested is None else "no package with tests is named")
+        raise Unsupported("no main package is named")
     for package in packages:
-        importer = "kubesim_clock.go" if tested is None else "kubesim_clock_test.go"
-        source = f'package {"main" if tested is None else _test_package(package)}\n\nimport _ "{_add_clock(package, overlay, folder)}"\n'
-        _add_file(overlay, Path(package["Dir"], importer), source, folder)
+        command.import_clock(package, "main", "kubesim_clock.go")
+    return command.finish("build")
+
+
+def go_test_command(arguments: list[str], selection: Sequence[str], folder: Path) -> GoCommand:
+    """As ``build_command``, for ``go test``. ``selection`` has those of the arguments that select the packages."""
+    command = _ClockCommand(arguments, folder)
+    packages = [package for package in _list_packages(command.chdir_flag, selection) if _test_package(package)]
+    if not packages:
+        raise Unsupported("no package with tests is named")
+    for package in packages:
+        command.import_clock(package, _test_package(package), "kubesim_clock_test.go")
+    return command.finish("test")
+
+
+class _ClockCommand:
+    """A command line of ``go`` that is being rewritten. It changes ``arguments`` in place. Each method may raise Unsupported."""
+
+    def __init__(self, arguments: list[str], folder: Path) -> None:
+        self._arguments = arguments
+        self._folder = folder
+        directory = _pop_flag(arguments, "C")
+        self.chdir_flag = ["-C", directory] if directory else []  # go wants this flag before all others
+        names = ("GOOS", "GOARCH", "GOVERSION", "GOFLAGS", "GOROOT", "GOMODCACHE")
+        self._settings = json.loads(_run_go("env", *self.chdir_flag, "-json", *names))
+        if (platform := f"{self._settings['GOOS']}/{self._settings['GOARCH']}") not in PLATFORMS:
+            raise Unsupported(f"it exists for {', '.join(PLATFORMS)} only, and the target is {platform}")
+        self._default_flags = shlex.split(self._settings["GOFLAGS"])
+        self._output = _pop_flag(arguments, "o")
+        self._overlay = _user_overlay(self._take_flag("overlay"), directory)
+
+    def _take_flag(self, name: str) -> str:
+        """Remove a flag from the command line, and return its value there, or else that in GOFLAGS."""
+        return _pop_flag(self._arguments, name) or _pop_flag(self._default_flags, name)
+
+    def import_clock(self, package: Object, package_name: str, file_name: str) -> None:
+        """Add a file that imports the clock to the folder of a package."""
+        source = f'package {package_name}\n\nimport _ "{_add_clock(package, self._overlay, self._folder)}"\n'
+        _add_file(self._overlay, Path(package["Dir"], file_name), source, self._folder)
         if package["ImportPath"] == "command-line-arguments":  # the user named .go files instead of a package
-            last = max(index for index, each in enumerate(arguments) if each.endswith(".go"))
-            arguments.insert(last + 1, str(Path(arguments[last]).with_name(importer)))
-    go, env, root = "go", dict(os.environ), Path(settings["GOROOT"])
-    if settings["GOMODCACHE"] and root.is_relative_to(settings["GOMODCACHE"]):
-        root = _link_to(root)
-        go, env = str(root / "bin/go"), env | {"GOROOT": str(root), "GOTOOLCHAIN": "local"}
-    _edit_runtime(root / "src/runtime", overlay, folder)
-    (folder / "overlay.json").write_text(json.dumps({"Replace": overlay}))
-    linker_flags = _pop_flag(arguments, "ldflags") or _pop_flag(default_flags, "ldflags")
-    if _version(settings["GOVERSION"]) >= LINKNAME_CHECK_VERSION:
-        linker_flags = f"{linker_flags} -checklinkname=0".strip()
-    flags = [*chdir_flag, *(["-o", output] if output else []), f"-overlay={folder / 'overlay.json'}", f"-ldflags={linker_flags}"]
-    return GoCommand([go, verb, *flags, *arguments], env)
+            last = max(index for index, each in enumerate(self._arguments) if each.endswith(".go"))
+            self._arguments.insert(last + 1, str(Path(self._arguments[last]).with_name(file_name)))
+
+    def finish(self, verb: str) -> GoCommand:
+        """Add the clock to the runtime, write the overlay, and return the command."""
+        go = "go"
+        env = dict(os.environ)
+        root = Path(self._settings["GOROOT"])
+        if self._settings["GOMODCACHE"] and root.is_relative_to(self._settings["GOMODCACHE"]):
+            root = _link_to(root)
+            go = str(root / "bin/go")
+            env |= {"GOROOT": str(root), "GOTOOLCHAIN": "local"}
+        _edit_runtime(root / "src/runtime", self._overlay, self._folder)
+        overlay_path = self._folder / "overlay.json"
+        overlay_path.write_text(json.dumps({"Replace": self._overlay}))
+        linker_flags = self._take_flag("ldflags")
+        if _version(self._settings["GOVERSION"]) >= LINKNAME_CHECK_VERSION:
+            linker_flags = f"{linker_flags} -checklinkname=0".strip()
+        output_flag = ["-o", self._output] if self._output else []
+        flags = [*self.chdir_flag, *output_flag, f"-overlay={overlay_path}", f"-ldflags={linker_flags}"]
+        return GoCommand([go, verb, *flags, *self._arguments], env)
 
 
 def _link_to(toolchain: Path) -> Path:

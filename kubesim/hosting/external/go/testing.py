@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
-from kubesim.hosting.external.go.build import Unsupported, command_with_clock
+from kubesim.hosting.external.go.build import Unsupported, go_test_command
 from kubesim.hosting.external.procfs import ProcessTree
 
 SELECTING_FLAGS = ("tags", "mod", "modfile")  # they decide which packages and files there are
@@ -31,7 +31,7 @@ def run_tests(arguments: Sequence[str], host: str, assets: Callable[[bool], str]
     with tempfile.TemporaryDirectory(prefix="kubesim-") as folder:
         try:
             own = [*DEFAULTS, f"-exec={host}", *arguments[:end]]
-            command, env = command_with_clock("test", own, Path(folder), _selection(arguments[:end]))
+            command, env = go_test_command(own, _selection(arguments[:end]), Path(folder))
             command, has_clock = [*command, *arguments[end:]], True
         except Unsupported as reason:
             warn(f"the tests run without the virtual clock, because {reason}")
