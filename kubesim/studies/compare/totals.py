@@ -1,10 +1,9 @@
 """``Totals``: a summary of what one run was given and what it did, from which ``likeness`` tells whether two runs did the same work.
 
-Each job of a replay has an *account*: its outcome (finished, rejected, cancelled, given up or unfinished), and the work that is left. The
-totals sum these up. They are saved with every run, so a set of jobs is stored only as a hash of their names.
+Each job of a replay has an outcome (finished, rejected, cancelled, given up or unfinished), and some work that is left. The totals sum
+these up. They are saved with every run, so a set of jobs is stored only as a hash of their names.
 
-An array whose name ends in ``_J`` has one entry per job. ``table.coded(column).where(test)`` is the mask of the rows whose text in that
-column passes the test.
+An array whose name ends in ``_J`` has one entry per job.
 """
 
 from collections.abc import Iterable, Mapping
@@ -29,15 +28,18 @@ EARLY_ENDS = (("jobs_rejected", "rejected", WAS_REJECTED), ("jobs_cancelled", "c
 
 
 class Totals(NamedTuple):
-    """The totals of one run. The fields are part of the format of an output folder. Without a trace, counts replace the hashes."""
+    """The totals of one run. The fields are part of the format of an output folder.
 
-    given: str | None  # the jobs of the trace
+    ``given``, ``started`` and ``ended`` are fingerprints, which are only tested for equality between two runs of one workload.
+    """
+
+    given: str | None  # the work that the run was given
     until: int | None  # the time limit of the run, in nanoseconds
     faults: str | None = None  # the scenario; None if it is not known
     fault_count: int = 0
     fault_seconds: float = 0
-    started: str | int | None = None  # the jobs that have started
-    ended: str | int | None = None  # which jobs were finished, rejected and given up
+    started: str | int | None = None  # the work that has started
+    ended: str | int | None = None  # the work that has ended, and how
     shortfall: dict[str, float] = {}  # noqa: RUF012 (read-only)  # how much was left undone, by several measures
     unfinished: dict[str, str] = {}  # noqa: RUF012 (read-only)  # by job: why it has work left; CAUSES_MAX at most
 
@@ -49,12 +51,16 @@ class Totals(NamedTuple):
         fault_seconds = float(fault_ends.sum() - sum(results.faults["start"]))
         faults = _digest([scenario.text] if scenario else [])
         common = cls(None, until_ns, faults, len(fault_ends), fault_seconds)  # the fields that need no trace
-        if trace is None:
-            # Without a trace there are no jobs, and controllers name their Pods at random. The totals are only tested for equality, so
-            # numbers serve as well: the time limit for the work given, and the Pods that were never scheduled for those that started.
-            unscheduled = results.metrics["pods_unscheduled"]
-            succeeded = int(results.pods.coded("phase").where("Succeeded".__eq__).sum())
-            return common._replace(given=str(until_ns), started=unscheduled, ended=succeeded, shortfall={"never_served": unscheduled})
+        return common._with_pod_counts(results) if trace is None else common._with_jobs(results, trace)
+
+    def _with_pod_counts(self, results: Results) -> Self:
+        """Complete the totals of a run without a trace. It has no jobs, and its Pods have random names, so the fingerprints are counts."""
+        unscheduled = results.metrics["pods_unscheduled"]
+        succeeded = int(results.pods.coded("phase").is_in("Succeeded").sum())
+        return self._replace(given=str(self.until), started=unscheduled, ended=succeeded, shortfall={"never_served": unscheduled})
+
+    def _with_jobs(self, results: Results, trace: Trace) -> Self:
+        """Complete the totals of a replay. The fingerprints are hashes of the names of jobs."""
         jobs = results.jobs
         names = trace.job_names()
         given = _digest(sorted(names))
@@ -65,15 +71,15 @@ class Totals(NamedTuple):
             return given if len(members) == len(names) else _digest(sorted(names[job] for job in members.tolist()))
 
         outcome = jobs.coded("outcome")
-        ended = [digest_of(outcome.where(each.__eq__)) for each in (FINISHED, REJECTED, GIVEN_UP)]
-        if (is_cancelled_J := outcome.where(CANCELLED.__eq__)).any():  # other runs keep the hash that earlier releases have saved
+        ended = [digest_of(outcome.is_in(each)) for each in (FINISHED, REJECTED, GIVEN_UP)]
+        if (is_cancelled_J := outcome.is_in(CANCELLED)).any():  # other runs keep the hash that earlier releases have saved
             ended.append(digest_of(is_cancelled_J))
-        return common._replace(
+        return self._replace(
             given=given,
             started=digest_of(~np.isnan(jobs.array("started"))),
             ended=_digest(ended),
             shortfall=_shortfall(jobs, trace),
-            unfinished=_causes(results, trace, until_ns),
+            unfinished=_causes(results, trace, self.until),
         )
 
     @classmethod
@@ -101,7 +107,7 @@ def _seconds_left(jobs: Table) -> Any:
 
 
 def _shortfall(jobs: Table, trace: Trace) -> dict[str, float]:
-    """Return how much a run has left undone, by several measures. A *service* is a job without a duration.
+    """Return how much a run has left undone, by several measures. "never_served" counts the endless jobs that never started.
 
     A job that requests no CPU counts as one millicore, so that its work left still shows in "core_seconds".
     """
@@ -109,12 +115,12 @@ def _shortfall(jobs: Table, trace: Trace) -> dict[str, float]:
     count = len(jobs)  # the table has only the jobs that have arrived
     left_J = _seconds_left(jobs)
     work = trace.work()
-    is_service_J = trace.duration_ns_J == NEVER
-    served_count = np.count_nonzero(is_service_J[:count] & ~np.isnan(jobs.array("started")))
+    is_endless_J = trace.duration_ns_J == NEVER
+    served_count = np.count_nonzero(is_endless_J[:count] & ~np.isnan(jobs.array("started")))
     return {
-        "not_finished": trace.job_count - int(outcome.where(FINISHED.__eq__).sum()),
-        "rejected": int(outcome.where((REJECTED, CANCELLED).__contains__).sum()),
-        "never_served": int(is_service_J.sum() - served_count),  # counted apart, since a short run makes their loss look small
+        "not_finished": trace.job_count - int(outcome.is_in(FINISHED).sum()),
+        "rejected": int(outcome.is_in(REJECTED, CANCELLED).sum()),
+        "never_served": int(is_endless_J.sum() - served_count),  # counted apart, since a short run makes their loss look small
         "core_seconds": float((left_J * np.maximum(work.millicores_J[:count], 1)).sum() / 1000),
         "gpu_seconds": float((left_J * work.gpu_milli_J[:count]).sum() / 1000),
     }
@@ -124,7 +130,7 @@ def _causes(results: Results, trace: Trace, until_ns: int | None) -> dict[str, s
     """Return why a job has work left, by its name, for the first ``CAUSES_MAX`` such jobs."""
     jobs = results.jobs
     pods = results.pods
-    is_unfinished_J = jobs.coded("outcome").where(FINISHED.__ne__) & (_seconds_left(jobs) > 0)
+    is_unfinished_J = ~jobs.coded("outcome").is_in(FINISHED) & (_seconds_left(jobs) > 0)
     causes = {}
     if is_unfinished_J.any():
         waiting = pods.take(np.isnan(pods.array("bound")) & np.isnan(pods.array("ended")))
@@ -141,6 +147,6 @@ def _cause(job: Mapping[str, Any], until_ns: int | None) -> str:
     """Return why one job has work left, as words that follow its name."""
     if job["state"] != "Running":
         return CAUSES.get(job["state"], WAS_REJECTED)
-    if job["duration"] is None:  # a service, whose work left is the time in which it did not run
+    if job["duration"] is None:  # an endless job, whose work left is the time in which it did not run
         return f"was down for {duration(job['left_pod_seconds'] / job['pods'])}"
     return "was on a node, but did no work" if until_ns is None else "was on a node when until ended the run"
