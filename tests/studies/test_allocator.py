@@ -33,8 +33,9 @@ def test_a_job_grows_at_a_round_and_pays_for_it():
 
     results = replay([job(instances=2, gang=True)], grow, options={"restart_cost": "5s"}, interval="40s", max_pods=4)
     assert shown == [(0, 0, 2, 0), (40, 1, 2, 40), (80, 4, 2, 200)]
-    columns = ("ended", "pods", "cpu", "suspensions", "attempts", "running_pod_seconds", "overhead_pod_seconds", "total_wait")
-    assert [results.jobs[0][name] for name in columns] == [85, 2, 2, 1, 5, 220, 20, 0]
+    expected = {"ended": 85, "pods": 2, "cpu": 2, "suspensions": 1, "attempts": 5}
+    expected |= {"running_pod_seconds": 220, "overhead_pod_seconds": 20, "total_wait": 0}
+    assert {name: results.jobs[0][name] for name in expected} == expected
     assert results.pods["wait"] == [0] * 5 and results.accounting["core_hours"] == approx([200 / 3600] * 2, abs=1e-6)
 
 

@@ -198,8 +198,11 @@ def test_kubectl_drains_a_node_despite_a_budget(tmp_path):
         cluster.apply([web, budget])
         cluster.run_until_converged()
         assert [pod["spec"]["nodeName"] for pod in cluster.list("Pod")].count("node-1") == 2
+        available_counts = []
+        cluster.watch("Deployment", lambda change: available_counts.append(change.object["status"]["availableReplicas"]))
         run_kubectl(cluster, tmp_path, "drain", "node-1")
         assert "node-1" not in [pod["spec"].get("nodeName") for pod in cluster.list("Pod")]
+        assert min(available_counts) == 3  # without the budget, both Pods of the node would be evicted at once
 
 
 def test_a_poll_is_served_while_the_fixture_keeps_the_clock_paused(kubesim, long_pauses, tmp_path, monkeypatch):
