@@ -1,4 +1,4 @@
-"""``Run``: one simulation of a ``Workload`` with one configuration and seed. It plays to the end, and collects the results and warnings.
+"""``Run``: one simulation of a ``Workload`` with one configuration and seed. It runs to the end, and collects the results and warnings.
 
 A run has one of three forms:
 

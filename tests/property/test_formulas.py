@@ -1,8 +1,8 @@
 """The formula of a score that rates each node alone chooses the nodes of plain calls, and raises their errors, with or without a mark.
 
-1. On a cluster that Pods fill and leave, with tiny leaves in the tree, so that the ceilings decide much.
+1. On a cluster that Pods fill and leave, with tiny leaves in the tree, so that the upper bounds decide much.
 2. In any scene of a replay, with queues, gangs, priorities, shared GPUs and sampling, and in both loops.
-3. The ceiling of a box is at least the score of each node in it that has room, and is inf if one of those is NaN.
+3. The upper bound of a box is at least the score of each node in it that has room, and is inf if one of those is NaN.
 4. Each term lies between its ends in a box, and within its range, unless it is doubtful there.
 
 A formula that fails its comparison with a plain call is dropped, which would hide its fault. So that must never happen here.
@@ -19,9 +19,9 @@ import kubesim
 from kubesim._core.formula import box_tree
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework import score_function
-from kubesim.scheduler.framework.formulas import ceilings, operations
+from kubesim.scheduler.framework.formulas import operations, upper_bounds
 from kubesim.scheduler.placement.placer import Placer
-from tests.property.scores.boxes import check_ceilings, check_terms
+from tests.property.scores.boxes import check_terms, check_upper_bounds
 from tests.property.scores.expressions import draw_source, function_of
 from tests.property.scores.programs import Unrecorded
 from tests.property.seeded import Counterexample, for_seeds
@@ -116,8 +116,8 @@ def test_most_drawn_functions_get_a_formula_and_some_raise():
 
 
 @for_seeds(100)
-def test_a_ceiling_bounds_the_scores_of_its_box(seed):
-    check_ceilings(seed)
+def test_an_upper_bound_bounds_the_scores_of_its_box(seed):
+    check_upper_bounds(seed)
 
 
 @for_seeds(30)
@@ -129,9 +129,9 @@ def test_each_operation_keeps_within_its_bounds(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("check", [check_filling_cluster, check_ceilings])
-def test_a_ceiling_that_is_too_low_is_noticed(check, monkeypatch):
-    monkeypatch.setitem(ceilings.RULES, "add", lambda intervals, a, b: intervals._add(a, b._replace(high=b.low)))
+@pytest.mark.parametrize("check", [check_filling_cluster, check_upper_bounds])
+def test_an_upper_bound_that_is_too_low_is_noticed(check, monkeypatch):
+    monkeypatch.setitem(upper_bounds.RULES, "add", lambda intervals, a, b: intervals._add(a, b._replace(high=b.low)))
     with pytest.raises(Counterexample, match="changed the outcome|bound is wrong"):
         list(map(check, range(200)))
 

@@ -110,11 +110,11 @@ BUGS = {
     ),
     # A rule matches a shape, and only that shape is drawn.
     "any request leaves room of any resource": (
-        TERMS, "scheduler", "framework.formulas.ceilings:_is_room_after_pod",
+        TERMS, "scheduler", "framework.formulas.upper_bounds:_is_room_after_pod",
         "amount.detail in fields", "amount.detail[0] in dict(fields)",
     ),
     "a product of two terms of one kind is a square": (
-        TERMS, "scheduler", "framework.formulas.ceilings:Intervals.of", '"multiply" and term.arguments[0] is term.arguments[1]',
+        TERMS, "scheduler", "framework.formulas.upper_bounds:Intervals.of", '"multiply" and term.arguments[0] is term.arguments[1]',
         '"multiply" and term.arguments[0].name == term.arguments[1].name',
     ),
     # A fault meets only the plainest object.

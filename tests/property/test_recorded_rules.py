@@ -17,7 +17,7 @@ import numpy as np
 import pytest
 
 import kubesim
-from kubesim._core.formula import premises
+from kubesim._core.formula import guards
 from kubesim.errors import PluginError
 from kubesim.scheduler import ScalarPlugin
 from kubesim.scheduler.framework import node_rule, rules, scalar_plugin, score_function
@@ -274,19 +274,19 @@ def test_each_host_gets_formulas():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["ITEM", "OWN_ITEM", "IN_CLASS", "IN_TYPE", "CODE", "CELL", "ATTRIBUTE", "RESULT", "ITEMS", "BYTES"])
-def test_a_missing_kind_of_premise_is_noticed(name, monkeypatch):
+def test_a_missing_kind_of_guard_is_noticed(name, monkeypatch):
     class Forgetful:
         def __init__(self):
-            self.kept = premises.Premises()
+            self.kept = guards.Guards()
 
         def assume(self, kind, *arguments):
-            return (premises.Premises() if kind == getattr(premises, name) else self.kept).assume(kind, *arguments)
+            return (guards.Guards() if kind == getattr(guards, name) else self.kept).assume(kind, *arguments)
 
     def complete(recorded, call, complete=recorder._complete):
         complete(recorded, call)
-        recorded.premises = recorded.premises.kept
+        recorded.guards = recorded.guards.kept
 
-    monkeypatch.setattr(recording, "Premises", Forgetful)
+    monkeypatch.setattr(recording, "Guards", Forgetful)
     monkeypatch.setattr(recorder, "_complete", complete)
     with pytest.raises(Counterexample, match="changed the outcome"):
         for seed in range(2000):

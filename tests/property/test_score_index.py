@@ -1,7 +1,7 @@
 """After any changes to the nodes, the array loop's index of the best nodes gives the best rows of a pass over all nodes.
 
-The index skips each group of nodes whose *ceiling* is below the best total. A ceiling that is one point too low would lose a winner or a
-tie, but only where the scores round in the node's favour. So the amounts are drawn on and beside whole and half percents of a node.
+The index skips each group of nodes whose upper bound is below the best total. An upper bound that is one point too low would lose a winner
+or a tie, but only where the scores round in the node's favour. So the amounts are drawn on and beside whole and half percents of a node.
 The reference is the kernels' full pass, which test_scheduler_kernels.py compares with the plugins.
 """
 

@@ -165,22 +165,22 @@ def shortcuts_of(played):
     is_sampled = player.shared_plan.sample_size < player.shared_plan.row_count
     has_zones = is_sampled and len(player.shared_plan.piece_blocks) >= len(player.shared_plan.first_pieces)
     has_logged_waits = player.has_completed_all and len(pods) == player.trace.job_count
-    other_exit_count = np.isfinite(pods.array("ended")).sum() - counts["lone_exit"]
+    other_exit_count = np.isfinite(pods.array("ended")).sum() - counts["isolated_exit"]
     timeout_count = pods["reason"].count("DeadlineExceeded")
     return {
-        "a lone arrival": counts["lone_arrival"],
-        "a lone start": counts["lone_start"],
-        "a lone exit": counts["lone_exit"],
-        "a lone exit at a time limit": timeout_count > other_exit_count,
-        "lone events that are interrupted": counts["lone_exit"] and played.slice_count > len(pods),
-        "lone events beside preemptions": counts["lone_exit"] and player.preempting_count,
-        "an event that meets another": counts["met_event"],
-        "an event that meets a retry": counts["met_retry"],
-        "an event that meets the end of the run": counts["met_horizon"],
-        "an exit that meets another": counts["met_other_exit"],
-        "a start that meets its own exit": counts["met_own_exit"],
+        "an isolated arrival": counts["isolated_arrival"],
+        "an isolated start": counts["isolated_start"],
+        "an isolated exit": counts["isolated_exit"],
+        "an isolated exit at a time limit": timeout_count > other_exit_count,
+        "isolated events that are interrupted": counts["isolated_exit"] and played.slice_count > len(pods),
+        "isolated events beside preemptions": counts["isolated_exit"] and player.preempting_count,
+        "an event that overlaps another": counts["overlaps_event"],
+        "an event that overlaps a retry": counts["overlaps_retry"],
+        "an event that overlaps the end of the run": counts["overlaps_horizon"],
+        "an exit that overlaps another": counts["overlaps_other_exit"],
+        "a start that overlaps its own exit": counts["overlaps_own_exit"],
         "fifo: a start on the only free node": counts["fifo_only_row"],
-        "fifo: exits at equal times": counts["fifo_met_exit"],
+        "fifo: exits at equal times": counts["fifo_overlaps_exit"],
         "fifo: a duration of zero": is_fifo and player.done and 0 in player.trace.duration_ns_J,
         "fifo: a time limit": is_fifo and timeout_count,
         "fifo: the end of the run": is_fifo and not player.done,
@@ -201,8 +201,8 @@ def shortcuts_of(played):
         "index: too many kinds of node": index["too_many_kinds"],
         "index: a node without memory": index["missing_resource"],
         "batch queue: a group of nodes without room": queue["skipped_groups"],
-        "batch queue: a misfit that lasts": queue["lasting_misfits"],
-        "batch queue: a misfit that fits again": queue["revived_misfits"],
+        "batch queue: a job that stays blocked": queue["kept_blocked_jobs"],
+        "batch queue: a blocked job that fits again": queue["unblocked_jobs"],
         "batch queue: a search of the nodes that gained room": queue["searched_gains"],
         "batch queue: a node that is too dear by its old keys": queue["unread_nodes"],
         "waits from the log": has_logged_waits,

@@ -33,10 +33,10 @@ static void run_operation(const Loops *loops, int code) {
     for (ptrdiff_t item = 0; item < count; item++) note(results[item]);
 }
 
-/* The score is the only field, so the ceiling is the high end of the box. */
+/* The score is the only field, so the upper bound is the high end of the box. */
 static void search_tree(const Loops *loops) {
     static Leaf leaves[LEAVES];
-    static double values[LEAVES * SLOTS], boxes[2 * LEAVES], ceilings[LEAVES], tops[LEAVES / SLOTS];
+    static double values[LEAVES * SLOTS], boxes[2 * LEAVES], upper_bounds[LEAVES], tops[LEAVES / SLOTS];
     static Tie ties[LEAVES];
     uint64_t allowed_B[LEAVES], best_B[LEAVES] = {0};
     Tree tree = {1, 1 + draw(LEAVES), LEAVES, leaves, values, boxes};
@@ -52,11 +52,11 @@ static void search_tree(const Loops *loops) {
         loops->extremes(values + leaf * SLOTS, leaves[leaf].size, low, low + SLOTS);
         note(*low);
     }
-    Program score = {NULL, NULL, {NULL, 0, STEP}}, ceiling = {NULL, NULL, {NULL, 1, STEP}};
+    Program score = {NULL, NULL, {NULL, 0, STEP}}, upper_bound = {NULL, NULL, {NULL, 1, STEP}};
     Filter filter = {0, draw(value_count + 1)};
-    Search search = {.score = &score, .ceiling = &ceiling, .filters = &filter, .filter_count = 1, .allowed_B = allowed_B};
+    Search search = {.score = &score, .upper_bound = &upper_bound, .filters = &filter, .filter_count = 1, .allowed_B = allowed_B};
     search.ties = ties;
-    search.ceilings = ceilings;
+    search.upper_bounds = upper_bounds;
     search.tops = tops;
     ptrdiff_t row = -1;
     note(loops->search(&tree, &search, best_B, &row));

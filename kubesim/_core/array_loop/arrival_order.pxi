@@ -1,7 +1,7 @@
 # A shortcut for ``queue="fifo"``: start single Pods of one priority in the order of their arrival. The reference is the real batch queue
 # (_core/batch/in_order.pyx), which the general loop always uses.
 #
-# The queue is then a range of the trace: the jobs that have arrived and have no attempt yet. The first of them is its *head*. A Pod is
+# The queue is then a range of the trace: the jobs that have arrived and have no attempt yet. Only the head of the queue can start. A Pod is
 # created only once it fits, and the watch has no latency, so it needs neither events nor the scheduling queue.
 # ``ArrayLoop.keep_arrival_order`` lists the conditions.
 #
@@ -11,6 +11,7 @@
 #     12 s   A Pod of 4 cores exits on row 1. That is the only row on which the head can fit, so it starts there, again without scores.
 #
 # If another Pod had exited on row 0 at 12 s too, both rows might fit. That exit would run first, and the scheduler would then choose.
+# A row is a node's index.
 
 
 cdef bint can_start_all(TraceView view, Chooser chooser) except -1:
@@ -40,7 +41,7 @@ cdef int run_in_arrival_order(ArrayLoop loop, Instant instant) except -1 nogil:
             run_arrival_or_exit(loop, instant)
             continue
         loop.view.read_shape(&shape, head)
-        instant.count_steps(STEPS_PER_WORK + loop.scheduler.nodes.block_count)
+        instant.count_operations(OPERATIONS_PER_WORK_UNIT + loop.scheduler.nodes.block_count)
         row = loop.scheduler.chooser.choose(&shape)
         if row == NO_ROW:
             row = wait_for_room(loop, instant, &shape)
@@ -59,14 +60,14 @@ cdef inline Py_ssize_t wait_for_room(ArrayLoop loop, Instant instant, const Shap
             return NO_ROW
     # The Pod now fits on this row, and on no other. But another exit of this instant may free a better one.
     if loop.kubelets.exit_ns <= instant.now_ns:
-        loop.marks.fifo_met_exit += 1
+        loop.shortcuts.fifo_overlaps_exit += 1
         return NO_ROW
     # Skipping the scheduler's choice must leave the chooser as that choice would. One row needs no random number. A search for a sample
     # of several rows would go once round all rows, and end where it began. But without score plugins, the sample is one row: that search
     # would stop at this row, and the next would begin after it. So it must run.
     if loop.plan.sample_size == 1:
         return NO_ROW
-    loop.marks.fifo_only_row += 1
+    loop.shortcuts.fifo_only_row += 1
     return row
 
 

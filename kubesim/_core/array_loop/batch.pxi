@@ -4,10 +4,10 @@
 # ``store.batch_queue``. Both keep their timers in ``player.kernel``, the simulation's event queue. Each of them makes or requests a
 # decision, so they all run after the arrivals and ends of the same time. Only faults have other events there (faults.pxi).
 
-# The loop estimates its work in *steps*, to know when to check for signals. One event of the queue counts as this many.
+# The loop estimates its work, to know when to check for signals (instant.pxi). One event of the queue counts as this many operations.
 cdef enum:
-    QUEUE_STEPS_MIN = 1024
-    QUEUE_STEPS_MAX = 8192
+    QUEUE_OPERATIONS_MIN = 1024
+    QUEUE_OPERATIONS_MAX = 8192
 
 
 cdef inline int64_t next_decision_ns(JobFeed player) noexcept nogil:
@@ -32,7 +32,7 @@ cdef inline bint is_step_due(Store store) noexcept nogil:
 cdef int run_batch_queue(JobFeed player, Store store, Instant instant) except -1 with gil:
     """Run one timer of the queue, or else the step that is due. It may call a user's function, and visit every unfinished job."""
     cdef Py_ssize_t unfinished_count = player.arrived_count - player.ended_count
-    instant.count_steps(min(QUEUE_STEPS_MIN + unfinished_count, QUEUE_STEPS_MAX))
+    instant.count_operations(min(QUEUE_OPERATIONS_MIN + unfinished_count, QUEUE_OPERATIONS_MAX))
     PyErr_CheckSignals()
     if next_decision_ns(player) <= instant.now_ns:
         player.kernel.dispatch(player.kernel.now_ns, event_max=1, until_idle=False)
@@ -67,8 +67,8 @@ cdef inline int call_on_job_end(JobFeed player, Store store, Py_ssize_t job) exc
 cdef int call_on_end(JobFeed player, Store store, const Unit *unit, const Unit *last, bint ends_job) except -1 with gil:
     """Tell the queue that the ``last`` Pods of a unit (a gang or one Pod) have ended. Then report the job's end, or requeue the unit.
 
-    ``ends_job`` says that they were the job's last unfinished Pods. A unit is *interrupted* if it was preempted or suspended. If the queue
-    has set no ``requeue``, the caller has already arranged to create such a unit again.
+    ``ends_job`` says that they were the job's last unfinished Pods. A unit that was preempted or suspended goes back to the queue. If that
+    has set no ``requeue``, the caller has already arranged to create the unit again.
     """
     call_on_pod_ends(player, store, last)
     if ends_job:

@@ -1,14 +1,14 @@
 # Cancel the jobs whose ``cancel_after`` has passed. The reference is ``TraceFeed.cancel`` in _core/replay/feed.pyx.
 #
 # A cancelled unit ends like any other, so the watch reports its end to the scheduler. If the unit had
-# no node yet, the scheduler then removes it from its queue. Array suffixes: J jobs, P Pods.
+# no node yet, the scheduler then removes it from its queue. Array suffixes: J jobs, P Pods. A unit is a gang, or one Pod of any other job.
 
 
 @cython.final
 cdef class CancelTimers:
     """The times at which jobs that have arrived are cancelled."""
 
-    cdef Heap timers          # of ``Exit``, whose ``ticket`` is the job. A finished job's timer is dropped when it reaches the top
+    cdef Heap timers          # of ``Exit``, whose ``serial`` is the job. A finished job's timer is dropped when it reaches the top
     cdef int64_t *after_ns_J  # the job's ``cancel_after``, or NEVER
     cdef uint8_t *is_over_J   # whether it has ended or is cancelled
 
@@ -23,23 +23,23 @@ cdef class CancelTimers:
                 self.after_ns_J[job] = value_at(given_ns_J, job)
 
     def __dealloc__(self):
-        PyMem_RawFree(self.timers.block)
+        PyMem_RawFree(self.timers.buffer)
 
     cdef int64_t first_ns(self) noexcept nogil:
         """Return the time of the next cancellation, or NO_TIME. Jobs that are over must not keep the replay from being idle."""
         cdef Exit outdated
-        while self.timers.count and self.is_over_J[(<Exit *> self.timers.block).ticket]:
+        while self.timers.count and self.is_over_J[(<Exit *> self.timers.buffer).serial]:
             pop(&self.timers, &outdated)
-        return (<Exit *> self.timers.block).time_ns if self.timers.count else NO_TIME
+        return (<Exit *> self.timers.buffer).time_ns if self.timers.count else NO_TIME
 
 
 cdef int cancel_due_jobs(ArrayLoop loop) except -1 with gil:
     """Cancel the jobs whose timers are due. This runs after the exits of an instant, and before all its other events."""
     cdef Exit due
     while loop.feed.cancel_ns <= loop.instant.now_ns:
-        due = (<Exit *> loop.feed.cancel_timers.timers.block)[0]
-        loop.feed.mark_over(due.ticket)
-        cancel_job(loop, due.ticket)
+        due = (<Exit *> loop.feed.cancel_timers.timers.buffer)[0]
+        loop.feed.mark_over(due.serial)
+        cancel_job(loop, due.serial)
     if loop.watch.in_transit_count:  # as in ``DirectPodStore.send_early``
         loop.watch.in_transit_count = loop.watch.writes.count
 

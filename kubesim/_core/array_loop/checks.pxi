@@ -29,7 +29,7 @@ cdef extern from *:
     void unpoison "ASAN_UNPOISON_MEMORY_REGION"(const void *start, size_t size) noexcept nogil
 
 
-cdef struct Marks:  # how often each shortcut was taken or left, by which the tests know that they reach it. Every build counts these
-    int64_t lone_arrival, lone_start, lone_exit
-    int64_t met_event, met_retry, met_horizon, met_own_exit, met_other_exit
-    int64_t fifo_only_row, fifo_met_exit
+cdef struct ShortcutCounts:  # how often each shortcut was taken or left, so that tests know that they reach it. Every build counts
+    int64_t isolated_arrival, isolated_start, isolated_exit
+    int64_t overlaps_event, overlaps_retry, overlaps_horizon, overlaps_own_exit, overlaps_other_exit
+    int64_t fifo_only_row, fifo_overlaps_exit

@@ -7,12 +7,13 @@
 # A cohort is stored as a balanced tree (a treap), in which a ``Unit`` also stands for its subtree. Two summaries let a search skip one:
 #
 # 1. ``least_C``, the smallest request of each resource. If even that fits on no changed row, no unit does.
-# 2. Where that is too loose, a *frontier*: the Pareto-minimal requests, each called a *bound* (_core/scheduler/frontiers.pyx).
+# 2. Where that is too loose, the Pareto frontier of the requests. Each of its points is a ``Bound`` (_core/scheduler/frontiers.pyx).
 #
 # Arrays in ``_N`` have an entry per row, in ``_B`` per *block* of 64 rows, and in ``_C`` per resource and then for the number of Pods.
 #
 # The references are _core/scheduler/backlog.pyx and slots.pyx, and exactly the same units must be retried as there. Even a retry that
 # fails has effects: it can change a Pod's wait reason, and a gang's retry uses up random numbers.
+# A unit is a gang, or one Pod of any other job.
 
 # A *class* is one bit that stands for the rows which a unit's selectors allow. ``Plan.classes_N`` has the classes that may use each row.
 cdef uint64_t UNSCREENED = <uint64_t> 1 << CLASS_COUNT  # the class of the units that may be worth retrying whatever they request
@@ -39,8 +40,8 @@ cdef class Screen:
     cdef Frontiers frontiers      # builds and owns the frontiers of all cohorts
     cdef Opening *openings        # the only rows that the present search has to check
     cdef Py_ssize_t opening_count
-    # A *plane* is a table of the room on each row for one priority. Even planes have the room now, and odd ones that after preemption.
-    cdef int plane                # the one with the most room that a unit of the searched cohort can get
+    # The capacity tables have the room on each row for one priority. Even ones have the room now, and odd ones that after preemption.
+    cdef int table                # the one with the most room that a unit of the searched cohort can get
     cdef Py_ssize_t forced_count  # how many units have ``must_retry``. While any has, no subtree is skipped
     cdef int64_t round            # counts the *rounds*, each of which ends when time passes or room becomes free
     cdef int64_t round_ns         # the time of the last ``split``
@@ -65,8 +66,8 @@ cdef class Screen:
         unit.awaited_milli = unit.shape.gpu_milli if lacks_gpu else 0
         if unit.size > 1:
             self.choose_family(unit)
-        elif unit.shape.gpu_milli and self.nodes.planes is not None:  # the screen ignores which GPUs victims and nominated Pods have
-            self.find_openings(unit.shape.request_C, plane_after(unit.shape.info), since=-1)
+        elif unit.shape.gpu_milli and self.nodes.tables is not None:  # the screen ignores which GPUs victims and nominated Pods have
+            self.find_openings(unit.shape.request_C, table_after(unit.shape.info), since=-1)
             if self.has_opening_for(unit):
                 return False
         unit.is_in_cohort = True
@@ -120,10 +121,10 @@ cdef class Screen:
         if self.round_ns != now_ns:
             self.round_ns = now_ns
             self.round += 1
-        # The units of a cohort have one priority. Take its plane after preemption, which the lowest priority does not have.
-        self.plane = max(plane_now(root.shape.info) - 1, 0)
+        # The units of a cohort have one priority. Take its capacity table after preemption, which the lowest priority does not have.
+        self.table = max(table_now(root.shape.info) - 1, 0)
         # ``screened_at`` is the value of ``Nodes.version``, a count of the changes to rows, at which the cohort last fitted nowhere.
-        self.find_openings(root.least_C, self.plane, root.screened_at)
+        self.find_openings(root.least_C, self.table, root.screened_at)
         self.frontiers.begin_search()
         self.before = root
         self.after = NULL
@@ -136,8 +137,8 @@ cdef class Screen:
             found.must_retry = False
         return found
 
-    cdef inline Py_ssize_t step_count(self) noexcept nogil:
-        """Estimate the steps of the last ``split``, which has checked each block, and then the openings for each unit on its way."""
+    cdef inline Py_ssize_t operation_count(self) noexcept nogil:
+        """Estimate the operations of the last ``split``, which has checked each block, and then the openings for each unit on its way."""
         return self.nodes.block_count + self.visit_count * (1 + self.opening_count)
 
     cdef Unit *search(self, Unit *unit) noexcept nogil:
@@ -236,7 +237,7 @@ cdef class Screen:
         if not self.frontiers.has_limits:
             self.fill_limits()
         cdef const Bound *bound = self.frontiers.next_candidate(unit.subtree.frontier, NULL)
-        while bound != NULL and not self.may_bound_fit(bound, plane_now(unit.shape.info)):
+        while bound != NULL and not self.may_bound_fit(bound, table_now(unit.shape.info)):
             bound = self.frontiers.next_candidate(unit.subtree.frontier, bound)
         return bound != NULL
 
@@ -250,31 +251,31 @@ cdef class Screen:
             limits[column] = 0 if column < self.nodes.width else INFINITY
         for index in range(self.opening_count):
             rows = self.openings[index].rows
-            room_CN = self.nodes.room_CN(self.plane, self.openings[index].block, rows)
+            room_CN = self.nodes.room_CN(self.table, self.openings[index].block, rows)
             while rows:
                 row = take_row(&rows, self.openings[index].block)  # removes the first row from the set
                 for column in range(self.nodes.width):
                     limits[column] = max(limits[column], room_CN[column * self.nodes.size + row])
         self.frontiers.has_limits = True
 
-    cdef inline bint may_bound_fit(self, const Bound *bound, int free_plane) noexcept nogil:
-        """Return False if no unit that a bound covers is worth retrying. Units that cannot preempt have ``free_plane``."""
+    cdef inline bint may_bound_fit(self, const Bound *bound, int free_table) noexcept nogil:
+        """Return False if no unit that a bound covers is worth retrying. Units that cannot preempt have ``free_table``."""
         cdef const double *request_C = amounts_of(bound)
         cdef const double *extras = request_C + self.nodes.width
         cdef Py_ssize_t copies = <Py_ssize_t> extras[<int> BOUND_COPIES]
         if bound.family != NULL:
             # Checking a gang's room can record a refusal, which affects later gangs. So skip only those that are refused already.
             return not is_refused(self, <Family *> bound.family, request_C, copies)
-        cdef int plane = self.plane if bound.classes & PREEMPTING else free_plane
+        cdef int table = self.table if bound.classes & PREEMPTING else free_table
         cdef uint64_t classes = bound.classes & ~PREEMPTING
         cdef double gpu_milli = extras[<int> BOUND_GPU_MILLI]
-        if not self.has_opening(request_C, gpu_milli, plane, classes, NULL):
+        if not self.has_opening(request_C, gpu_milli, table, classes, NULL):
             return False
-        return copies == 1 or has_room_on_rows(self.nodes, request_C, gpu_milli, copies, plane, classes, NULL)
+        return copies == 1 or has_room_on_rows(self.nodes, request_C, gpu_milli, copies, table, classes, NULL)
 
     # ---- the changed rows ----------------------------------------------------------------------------------------------------
 
-    cdef void find_openings(self, const double *request_C, int plane, int64_t since) noexcept nogil:
+    cdef void find_openings(self, const double *request_C, int table, int64_t since) noexcept nogil:
         """Set ``openings`` to the rows that have room for ``request_C``, and have changed since ``Nodes.version`` was ``since``."""
         cdef Py_ssize_t block
         cdef uint64_t rows
@@ -282,19 +283,19 @@ cdef class Screen:
         for block in range(self.nodes.block_count):
             rows = self.nodes.changed_rows(block, since)
             if rows:
-                rows = rows_with_room(self.nodes, request_C, plane, block, rows, NULL)
+                rows = rows_with_room(self.nodes, request_C, table, block, rows, NULL)
                 self.openings[self.opening_count] = Opening(block, rows)
                 self.opening_count += rows != 0
 
     cdef inline bint has_opening_for_subtree(self, const Unit *unit) noexcept nogil:
-        return self.has_opening(unit.least_C, unit.least_C[self.nodes.width], self.plane, unit.classes, NULL)
+        return self.has_opening(unit.least_C, unit.least_C[self.nodes.width], self.table, unit.classes, NULL)
 
     cdef inline bint has_opening_for(self, const Unit *unit) noexcept nogil:
         cdef const Shape *shape = &unit.shape
-        return self.has_opening(shape.request_C, unit.awaited_milli, plane_after(shape.info), UINT64_MAX, self.nodes.allowed_B(shape))
+        return self.has_opening(shape.request_C, unit.awaited_milli, table_after(shape.info), UINT64_MAX, self.nodes.allowed_B(shape))
 
     cdef inline bint has_opening(
-        self, const double *request_C, double gpu_milli, int plane, uint64_t classes, const uint64_t *allowed_B
+        self, const double *request_C, double gpu_milli, int table, uint64_t classes, const uint64_t *allowed_B
     ) noexcept nogil:
         """Return whether amounts fit on an opening that one of ``classes`` allows, and ``allowed_B`` unless that is NULL."""
         cdef Py_ssize_t index, row, block
@@ -306,9 +307,9 @@ cdef class Screen:
                 rows &= allowed_B[block]
             while rows:
                 row = take_row(&rows, block)
-                if not classes & self.nodes.plan.classes_N[row] or not self.nodes.has_room(row, request_C, plane):
+                if not classes & self.nodes.plan.classes_N[row] or not self.nodes.has_room(row, request_C, table):
                     continue
-                if self.nodes.may_have_gpus(row, gpu_milli, plane):
+                if self.nodes.may_have_gpus(row, gpu_milli, table):
                     return True
         return False
 

@@ -1,6 +1,6 @@
 # The array loop's lists and heaps, which need no GIL, and the items that they hold. A ``Unit`` is a gang or a single Pod.
 #
-# A ``Fifo`` or a ``Heap`` is a field of its owner, which frees its ``block``. It starts as zeros, and holds items of one type only.
+# A ``Fifo`` or a ``Heap`` is a field of its owner, which frees its ``buffer``. It starts as zeros, and holds items of one type only.
 # Cython compiles a function with an argument of a fused type once for each of those types.
 
 cdef extern from *:
@@ -33,7 +33,7 @@ cdef struct Resubmission:  # a preempted Pod that will be created again
     Py_ssize_t pod   # its index in the trace
 
 
-cdef struct JobEnd:  # an end that the caller of a run has yet to hear of
+cdef struct JobEnd:  # an end that the caller of a run has yet to receive
     Py_ssize_t job
 
 
@@ -72,17 +72,17 @@ ctypedef fused FifoItem:
 
 cdef struct Fifo:
     Py_ssize_t count
-    void *first      # the items follow one another from here
-    void *block      # the allocation, whose front is unused after items were taken
-    void *block_end  # the first byte after the allocation
+    void *first       # the items follow one another from here
+    void *buffer      # the allocation, whose front is unused after items were taken
+    void *buffer_end  # the first byte after the allocation
 
 
 cdef inline int append(Fifo *fifo, FifoItem item) except -1 nogil:
-    if <void *> (<FifoItem *> fifo.first + fifo.count) == fifo.block_end:
+    if <void *> (<FifoItem *> fifo.first + fifo.count) == fifo.buffer_end:
         make_room(fifo, sizeof(item))
-    cdef FifoItem *slot = <FifoItem *> fifo.first + fifo.count
+    cdef FifoItem *last = <FifoItem *> fifo.first + fifo.count
     fifo.count += 1
-    slot[0] = item
+    last[0] = item
 
 
 cdef inline void take(Fifo *fifo, FifoItem *item) noexcept nogil:
@@ -91,26 +91,26 @@ cdef inline void take(Fifo *fifo, FifoItem *item) noexcept nogil:
     cdef FifoItem *first = <FifoItem *> fifo.first
     item[0] = first[0]
     fifo.count -= 1
-    fifo.first = <void *> (first + 1) if fifo.count else fifo.block
+    fifo.first = <void *> (first + 1) if fifo.count else fifo.buffer
 
 
 cdef int make_room(Fifo *fifo, size_t item_bytes) except -1 nogil:
-    """Move the items to the front of a block in which they take less than half."""
-    cdef size_t block_bytes = (2 * fifo.count + 8) * item_bytes
+    """Move the items to the front of a buffer in which they take less than half."""
+    cdef size_t buffer_bytes = (2 * fifo.count + 8) * item_bytes
     if fifo.count:
-        memmove(fifo.block, fifo.first, fifo.count * item_bytes)
-    fifo.first = fifo.block  # keeps the list valid if the next line fails
-    fifo.block = resized(fifo.block, block_bytes)
-    fifo.first = fifo.block
-    fifo.block_end = <char *> fifo.block + block_bytes
+        memmove(fifo.buffer, fifo.first, fifo.count * item_bytes)
+    fifo.first = fifo.buffer  # keeps the list valid if the next line fails
+    fifo.buffer = resized(fifo.buffer, buffer_bytes)
+    fifo.first = fifo.buffer
+    fifo.buffer_end = <char *> fifo.buffer + buffer_bytes
 
 
-cdef void *resized(void *block, size_t size) except NULL nogil:
-    block = PyMem_RawRealloc(block, size)
-    if block == NULL:
+cdef void *resized(void *buffer, size_t size) except NULL nogil:
+    buffer = PyMem_RawRealloc(buffer, size)
+    if buffer == NULL:
         with gil:
             raise MemoryError
-    return block
+    return buffer
 
 
 # ---- binary heaps ----------------------------------------------------------------------------------------------------------------
@@ -118,14 +118,14 @@ cdef void *resized(void *block, size_t size) except NULL nogil:
 
 cdef struct Exit:  # the timer of a running unit
     int64_t time_ns
-    int64_t ticket  # a serial number. The timer is cancelled unless this equals the unit's ``exit_ticket``
+    int64_t serial  # the timer is cancelled unless this equals the unit's ``exit_serial``
     Unit *unit
 
 
 cdef struct QueuedEntry:  # a unit in the active or the back-off part of the scheduling queue
     int64_t sort_key   # sorts by the end of the back-off, and then by descending priority
     int64_t queued_ns  # when it was created or last failed
-    int64_t ticket     # a serial number, which breaks ties
+    int64_t serial     # breaks ties
     Unit *unit
 
 
@@ -137,7 +137,7 @@ ctypedef fused HeapItem:
 cdef struct Heap:
     Py_ssize_t count
     Py_ssize_t capacity
-    void *block  # the items, of which the first is the smallest
+    void *buffer  # the items, of which the first is the smallest
 
 
 cdef inline bint precedes(HeapItem *one, HeapItem *other) noexcept nogil:
@@ -149,21 +149,21 @@ cdef inline bint precedes(HeapItem *one, HeapItem *other) noexcept nogil:
             return one.sort_key < other.sort_key
         if one.queued_ns != other.queued_ns:
             return one.queued_ns < other.queued_ns
-    return one.ticket < other.ticket
+    return one.serial < other.serial
 
 
 cdef inline int push(Heap *heap, HeapItem item) except -1 nogil:
     if heap.count == heap.capacity:
-        heap.block = resized(heap.block, (2 * heap.count + 8) * sizeof(item))
+        heap.buffer = resized(heap.buffer, (2 * heap.count + 8) * sizeof(item))
         heap.capacity = 2 * heap.count + 8
     heap.count += 1
-    fill_gap(<HeapItem *> heap.block, heap.count - 1, &item)
+    fill_gap(<HeapItem *> heap.buffer, heap.count - 1, &item)
 
 
 cdef inline void pop(Heap *heap, HeapItem *item) noexcept nogil:
     """Move the smallest item to ``item``. Its gap sinks to the bottom, since the last item, which fills it, usually belongs there."""
     require(heap.count > 0, "an item is taken from an empty heap")
-    cdef HeapItem *items = <HeapItem *> heap.block
+    cdef HeapItem *items = <HeapItem *> heap.buffer
     cdef Py_ssize_t last = heap.count - 1
     cdef HeapItem last_item = items[last]
     cdef Py_ssize_t gap = 0
@@ -195,7 +195,7 @@ cdef inline void fill_gap(HeapItem *items, Py_ssize_t gap, HeapItem *item) noexc
     items[gap] = item[0]
 
 
-# ---- sets of rows, which have a bit for each row. _core/scheduler/row_sets.h has the other operations -----------------------------
+# ---- sets of rows (nodes), with a bit for each. _core/scheduler/row_sets.h has the other operations -------------------------------
 
 
 cdef uint8_t BITS_AS_BYTES[256][8]  # 0b110 has the bytes 0, 1, 1, 0, 0, 0, 0, 0

@@ -13,13 +13,14 @@
 #
 # The references are _core/replay/watcher.pyx, and batches.pyx, cycle.pyx and outcomes.pyx of _core/scheduler/.
 #
-# A *batch queue* is unrelated to the scheduler's batches and to its ``queue``: it holds jobs back, and decides when each starts. An array
-# in ``_N`` has an entry per row, and one in ``_B`` is a set of rows, with a bit for each.
+# ``queue`` is the scheduling queue. A batch queue, like Slurm's, is something else: it sits in front of the scheduler, and decides when
+# each job starts. An array in ``_N`` has an entry per row, and one in ``_B`` is a set of rows, with a bit for each.
+# A unit is a gang, or one Pod of any other job. A row is a node's index.
 
 
 @cython.final
 cdef class Scheduler:
-    """Runs *batches* of scheduling attempts. A batch takes no time, and no other event runs during it."""
+    """Runs scheduling attempts back to back, in batches. A batch takes no time, and no other event runs during it."""
 
     cdef Plan plan                   # the nodes and the settings
     cdef Instant instant             # the clock, and the events that are due now
@@ -129,7 +130,7 @@ cdef class Scheduler:
         self.try_units(PY_SSIZE_T_MAX if self.pauses else self.plan.batch_max)
 
     cdef int continue_batch(self) except -1 nogil:
-        """Go on with the batch that has stopped for a check of signals."""
+        """Continue the batch that has stopped for a check of signals."""
         cdef Py_ssize_t pods_left = self.batch_left
         self.batch_left = 0
         self.try_units(pods_left)
@@ -160,7 +161,7 @@ cdef class Scheduler:
             return 0
         unit.attempt_count += 1
         # Subtract the estimated cost of this attempt from ``work_left``, which counts down to the next check for signals (Ctrl-C).
-        self.instant.count_steps(unit.size * (STEPS_PER_WORK + self.nodes.block_count))
+        self.instant.count_operations(unit.size * (OPERATIONS_PER_WORK_UNIT + self.nodes.block_count))
         if self.is_forbidden_P != NULL and self.is_forbidden_P[unit.pod] and self.park_if_placeable(unit):
             return 0
         if self.pauses and self.offer(unit):
@@ -191,7 +192,7 @@ cdef class Scheduler:
         return fits
 
     cdef inline int resume(self, Py_ssize_t row) except -1 nogil:
-        """Bind the paused Pod to a row, or with NO_ROW to the scheduler's own choice. Then go on with the batch."""
+        """Bind the paused Pod to a row, or with NO_ROW to the scheduler's own choice. Then continue the batch."""
         cdef Unit *pod = self.paused
         self.paused = NULL
         if row == NO_ROW:
@@ -211,7 +212,7 @@ cdef class Scheduler:
         run_cycle(self.chooser, self.victim_search, pod, may_fit, &cycle, &counts)
         self.nodes.end_trying(pod)
         if cycle.row == NO_ROW:
-            self.instant.count_steps(counts.candidates)
+            self.instant.count_operations(counts.candidates)
             return self.reject(pod, &counts, cycle.nominated_row)
         self.placed_count += 1
         self.bind(pod, cycle.row)

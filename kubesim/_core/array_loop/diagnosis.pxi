@@ -4,7 +4,7 @@
 # that it lacks. They are cached for each *block* of 64 rows (nodes), and only the blocks that have changed are counted again.
 #
 # ``rows`` has a bit for each row of one block. A Pod's *shape* is its requests, priority and allowed rows. The ``width`` *columns*
-# (suffix ``_C``) are the resources, and then the number of Pods. A *plane* is a table of each row's room, now or after preemption.
+# (suffix ``_C``) are the resources, and then the number of Pods. ``table`` selects the room now or after preemption.
 #
 # Arrays in ``_N`` have an entry per row, and in ``_B`` per block. In ``RejectionCounts``, ``now`` and ``after`` count the rows that lack
 # each column, before and after preemption. Their next entry counts the rows on which a request fails only because of how the GPUs are
@@ -50,7 +50,7 @@ cdef void diagnose_block(Nodes nodes, const Shape *shape, const double *request_
     cdef Py_ssize_t gpu_reason = nodes.width
     memset(verdict, 0, sizeof(Verdict))
     # The Pod fits nowhere, so a row that has all its amounts lacks a GPU.
-    cdef uint64_t lacking_gpu = rows_with_room(nodes, request_C, plane_now(shape.info), block, rows, counts.now)
+    cdef uint64_t lacking_gpu = rows_with_room(nodes, request_C, table_now(shape.info), block, rows, counts.now)
     counts.now[gpu_reason] = row_count(nodes, lacking_gpu)
     if not shape.info.may_preempt:  # its message then says nothing more
         return
@@ -62,10 +62,10 @@ cdef void diagnose_block(Nodes nodes, const Shape *shape, const double *request_
     verdict.resolvable = rows
     counts.resolvable = row_count(nodes, rows)
     # 2. It has Pods of a lower priority.
-    rows = nodes.rows_with_victims(plane_after(shape.info), block, rows)
+    rows = nodes.rows_with_victims(table_after(shape.info), block, rows)
     counts.without_victims = counts.resolvable - row_count(nodes, rows)
     # 3. It has enough of each resource without them.
-    rows = rows_with_room(nodes, request_C, plane_after(shape.info), block, rows, counts.after)
+    rows = rows_with_room(nodes, request_C, table_after(shape.info), block, rows, counts.after)
     verdict.candidates = rows
     # 4. The request fits on its single GPUs without them.
     while rows and shape.gpu_milli:
@@ -77,12 +77,12 @@ cdef void diagnose_block(Nodes nodes, const Shape *shape, const double *request_
 
 
 cdef uint64_t rows_with_room(
-    Nodes nodes, const double *request_C, int plane, Py_ssize_t block, uint64_t rows, int32_t *lacking_C
+    Nodes nodes, const double *request_C, int table, Py_ssize_t block, uint64_t rows, int32_t *lacking_C
 ) noexcept nogil:
     """Return those of a block's ``rows`` that have room for amounts. Count in ``lacking_C`` how many lack each, unless that is NULL."""
     cdef uint64_t having
     cdef uint64_t having_all = rows
-    cdef const double *room_CN = nodes.room_CN(plane, block, rows)
+    cdef const double *room_CN = nodes.room_CN(table, block, rows)
     cdef Py_ssize_t column
     for column in range(nodes.width):
         if rows and request_C[column]:

@@ -8,11 +8,12 @@
 #    scheduler wakes, or the feed of jobs is notified that a unit has ended.
 # 3. The kubelets write the statuses of the Pods that have started or exited.
 # 4. A quota gate admits jobs, and then preempted Pods are created again.
-# 5. The scheduling queue *flushes*: it retries the Pods that have been unschedulable for too long.
+# 5. The scheduling queue retries the Pods that have been unschedulable for too long, as upstream's periodic flush does.
 # 6. A batch queue decides.
 #
-# The *watch* delays the writes to Pods on their way from the *store*, which stands in for the apiserver. A *batch queue* holds jobs back
-# and decides when each starts; it is unrelated to the scheduler's *batches* of attempts. NO_TIME is the largest int64, and means never.
+# ``Store`` stands in for the apiserver, and ``Watch`` delays its writes on their way to the scheduler and the kubelets. A batch queue sits
+# in front of the scheduler, and decides when each job starts. NO_TIME is the largest int64, and means never.
+# A unit is a gang, or one Pod of any other job.
 
 
 cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
@@ -43,7 +44,7 @@ cdef int run_events(ArrayLoop loop, Instant instant) except -1 nogil:
                 run_fault_event(loop)
             else:
                 run_batch_queue(loop, loop.store, instant)
-        elif not (loop.has_lone_events and run_lone_events(loop, instant)):
+        elif not (loop.has_isolated_events and run_isolated_events(loop, instant)):
             advance_clock(loop, instant)
 
 
@@ -62,7 +63,7 @@ cdef inline int run_next_event(ArrayLoop loop, Instant instant) except -1 nogil:
     elif event.action == CANCEL:
         cancel_due_jobs(loop)
     else:  # NOTIFY
-        require(event.unit.number != FREED, "the feed hears of a unit that is freed")
+        require(event.unit.number != FREED, "the feed is told of a unit that is freed")
         loop.store.clear_shown_rows(event.unit)  # updates the array in which Python code reads each Pod's node
         if event.unit.gang == NULL:
             loop.kubelets.on_end(event.unit)
@@ -116,7 +117,7 @@ cdef inline int advance_clock(ArrayLoop loop, Instant instant) except -1 nogil:
         if loop.stops_when_done and not instant.is_open:
             instant.is_stopped = True
             return 0
-        time_ns = next_decision_ns(loop)  # in a run of a given length, background events go on
+        time_ns = next_decision_ns(loop)  # in a run of a given length, background events still run
     time_ns = min(time_ns, loop.scheduler.queue.flush_ns())
     if time_ns > loop.horizon_ns:  # the time up to which the caller has asked to run
         instant.is_stopped = True

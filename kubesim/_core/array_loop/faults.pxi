@@ -7,9 +7,10 @@
 # A fault may hit only some Pods of a gang. So each Pod has its own record, a *member*, which its kubelet starts and ends separately. The
 # gang makes progress, and has a timer for its exit, only while all members run.
 #
-# A node has a *row*, its index in the scheduler's arrays, and a *number*, its index in the log. An *attempt* is a Pod from its creation to
-# its end. A *mask* is a set of rows that some Pods may use, and its *exclusion* is a number for the reasons why the others are excluded.
+# A node's *row* is its index in the scheduler's arrays; the log numbers the nodes in another order. An *attempt* is a Pod from its creation
+# to its end. A *mask* is a set of rows that some Pods may use. ``exclusion`` identifies the reasons why a mask lacks the other rows.
 # The references are _core/replay/kubelets.pyx and store.pyx, and ``BacklogScreen.wakes`` in scheduler/backlog/screen.py.
+# A unit is a gang, or one Pod of any other job.
 
 
 @cython.final
@@ -43,7 +44,7 @@ cdef class NodeFaults:
         cdef Py_ssize_t mask_count = loop.plan.allowed_MB.shape[0]
         self.scheduler.nodes.exclusion_M = <int32_t *> loop.memory.zeroed(mask_count * sizeof(int32_t))
         if self.scheduler.nodes.residents is None:
-            self.scheduler.nodes.residents = Residents(self.scheduler.nodes.size, loop.memory, has_tiers=False)
+            self.scheduler.nodes.residents = Residents(self.scheduler.nodes.size, loop.memory, has_sums=False)
         loop.store.gives_members = True
         loop.watch.sends_at_once = False
         loop.kubelets.faults = self
@@ -53,7 +54,7 @@ cdef class NodeFaults:
         return self.store.plan.row_by_number[<Py_ssize_t> self.node_numbers[name]]
 
     cdef Unit *last_resident(self, Py_ssize_t node_number) noexcept:
-        return self.scheduler.nodes.residents.tiers_N[self.store.plan.row_by_number[node_number]].last
+        return self.scheduler.nodes.residents.sums_N[self.store.plan.row_by_number[node_number]].last
 
     cdef Unit *find(self, Py_ssize_t number) except NULL:
         """Return the record of the bound attempt with this number. Raise KeyError once the scheduler has seen it end."""
@@ -227,7 +228,7 @@ cdef inline bint is_fault_event_next(ArrayLoop loop, Instant instant) noexcept n
 cdef int run_fault_event(ArrayLoop loop) except -1 with gil:
     """Run the kernel's first event. If that was cancelled, only remove it, since the one after it may not be due."""
     cdef size_t count_before = loop.kernel.heap_count
-    loop.instant.count_steps(QUEUE_STEPS_MIN)
+    loop.instant.count_operations(QUEUE_OPERATIONS_MIN)
     loop.kernel.next_time()  # called because it drops cancelled events from the front
     if loop.kernel.heap_count == count_before:
         loop.kernel.dispatch(loop.kernel.now_ns, event_max=1, until_idle=False)

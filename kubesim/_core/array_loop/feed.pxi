@@ -1,10 +1,10 @@
 # Create the units of arriving jobs, count their ends, and submit interrupted ones again. The reference is _core/replay/feed.pyx.
 #
 # A job of three Pods is one unit if it is a gang, and otherwise three. Jobs and Pods are indexes into the trace, and an array that ends in
-# ``_J`` has an entry for each job. With a batch queue, ``player.gate`` takes each arriving job.
+# ``_J`` has an entry for each job. A batch queue takes each arriving job through ``player.gate``.
 #
-# A *batch queue* holds jobs back, and decides when each starts. A unit is *interrupted* if it was preempted or suspended. ``store.waits``
-# sums how long Pods wait for a node, and exists only if user code chooses the nodes; its ``change(n, time)`` starts n waits.
+# A unit that was preempted or suspended needs another attempt. ``store.waits`` sums how long Pods wait for a node, and exists only if user
+# code chooses the nodes; its ``change(n, time)`` starts n waits.
 
 
 @cython.final
@@ -29,7 +29,7 @@ cdef class Feed:
     cdef int64_t[::1] awaited_J
     cdef const int64_t[::1] first_follower_J, follower_E
 
-    # Only in a run that takes jobs (open_run.pxi). Its dependencies are between the jobs' numbers, which these two arrays translate:
+    # Only in an open run (open_run.pxi). Its dependencies are between the jobs' numbers, which these two arrays translate:
     cdef const int64_t *number_J
     cdef const int64_t *index_S
     cdef Fifo job_ends            # of ``JobEnd``
@@ -49,8 +49,8 @@ cdef class Feed:
             self.allow_cancelling()
 
     def __dealloc__(self):
-        PyMem_RawFree(self.resubmissions.block)
-        PyMem_RawFree(self.job_ends.block)
+        PyMem_RawFree(self.resubmissions.buffer)
+        PyMem_RawFree(self.job_ends.buffer)
 
     cdef inline Py_ssize_t number_of(self, Py_ssize_t job) noexcept nogil:
         return job if self.number_J == NULL else self.number_J[job]
@@ -112,7 +112,7 @@ cdef class Feed:
     cdef inline int on_end(self, JobFeed player, const Unit *unit, const Unit *last) except -1 nogil:
         """Count a unit that has finished, and stop after the last job. Submit an interrupted unit again.
 
-        ``last`` has the Pods of whose end a batch queue has yet to hear: the unit itself, or its last member.
+        ``last`` has the Pods whose end has yet to be reported to a batch queue: the unit itself, or its last member.
         """
         cdef bint ends_job = False
         if is_interrupted(unit) and (self.setbacks is None or not self.gives_up(player, unit)):

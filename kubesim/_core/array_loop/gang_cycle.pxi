@@ -68,7 +68,7 @@ cdef int bind_gang(Scheduler scheduler, Unit *gang) except -1 nogil:
 
 
 cdef int requeue_members(Scheduler scheduler, GangTrial trial, Unit *gang) except -1 nogil:
-    """Let a gang wait whose trial has refused a member. The reference is ``GangTrial.copies`` and ``Outcomes.reject_gang``."""
+    """Let a gang wait, after a member has not fitted. The reference is ``GangTrial.copies`` and ``Outcomes.reject_gang``."""
     cdef bint may_be_screened = not trial.is_complete and not has_nominated_member(gang)
     cdef bint is_one_entry = may_be_screened and last_role(scheduler.store.view, gang).pod == gang.pod
     gang.stand_in = gang.next_member if is_one_entry else trial.last_refused

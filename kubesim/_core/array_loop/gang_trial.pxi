@@ -30,7 +30,7 @@ cdef inline int run_cycle(
 
 cdef inline bint is_preempting_gang(const Unit *unit) noexcept nogil:
     """Return whether a unit is a gang that may evict Pods. Only the members of such a gang differ in their status."""
-    return unit.size > 1 and is_after_preemption(plane_after(unit.shape.info))
+    return unit.size > 1 and is_after_preemption(table_after(unit.shape.info))
 
 
 @cython.final
@@ -42,11 +42,11 @@ cdef class GangTrial:
     cdef VictimSearch victim_search
     cdef Fifo evictions            # of ``Eviction``, in the order of the members. If all have a row, they outlast ``undo``
     cdef bint is_complete          # whether each member has a row, which is its ``trial_row``
-    # A member is *refused* if it fits nowhere without victims:
+    # About the members that fit nowhere without victims:
     cdef int32_t refused_count
     cdef Unit *last_refused
     cdef RejectionCounts counts    # the message for that one, which all members get
-    cdef int reasons               # a bit for each thing that a row has lacked for any refused member
+    cdef int reasons               # a bit for each thing that a row has lacked for any of them
 
     def __cinit__(self, Placer placer, VictimSearch victim_search):
         self.nodes = placer.nodes
@@ -54,7 +54,7 @@ cdef class GangTrial:
         self.victim_search = victim_search
 
     def __dealloc__(self):
-        PyMem_RawFree(self.evictions.block)
+        PyMem_RawFree(self.evictions.buffer)
 
     cdef inline bint fits_now(self) noexcept nogil:
         return not self.refused_count
@@ -63,7 +63,7 @@ cdef class GangTrial:
         """Try the members until one finds no row."""
         cdef Unit *member = gang.next_member
         self.evictions.count = 0
-        self.evictions.first = self.evictions.block
+        self.evictions.first = self.evictions.buffer
         self.refused_count = 0
         self.reasons = 0
         while member != NULL and self.place(member):

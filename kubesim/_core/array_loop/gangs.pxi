@@ -3,15 +3,16 @@
 # No Pod of a gang requests more than the one before it.
 # A *role* is a run of equal Pods: a job of 20 GPUs on three Pods has the roles (7, 7) and (6).
 #
-# A gang is retried only if each role has room, and is otherwise *refused*. Gangs that differ only in their last role form a *family*, and
-# share their refusals: once (7, 7) and (5) is refused, so is (7, 7) and (6), without a look at the nodes. A refusal holds for one *round*,
-# which ends when time passes or room becomes free. The ``Screen``, which searches the waiting gangs, counts the rounds.
+# A gang is retried only if each role has room. Gangs that differ only in their last role form a *family*, which caches its failures in
+# ``refused``: once (7, 7) and (5) has not fitted, (7, 7) and (6) is ruled out without a look at the nodes. That cache holds for one
+# *round*, which ends when time passes or room becomes free. The ``Screen``, which searches the waiting gangs, counts the rounds.
 #
 # A set of rows (suffix ``_B``) has one word for each *block* of 64. ``request_C`` is one Pod's requests. The references are
 # scheduler/loop/gang_cycle.py and _core/scheduler/gang_room.pyx.
 #
 # A gang is a ``Unit``, which has the ``size`` Pods of the trace from index ``pod`` on. A ``Shape`` has one Pod's requests and, in ``info``,
 # what its template says. Other array suffixes: N rows, P Pods, R resources, and C the resources followed by the number of Pods.
+# A row is a node's index.
 
 cdef enum:
     REFUSALS_MAX = 32  # how many a family keeps; shrinks to 1
@@ -54,11 +55,11 @@ cdef class Families:
 
 cdef inline bint has_room_for_copies(Nodes nodes, const Shape *shape, double gpu_milli, Py_ssize_t wanted) noexcept nogil:
     """Return whether ``wanted`` equal Pods may fit at once on the rows that their selectors and tolerations allow."""
-    return has_room_on_rows(nodes, shape.request_C, gpu_milli, wanted, plane_after(shape.info), UINT64_MAX, nodes.allowed_B(shape))
+    return has_room_on_rows(nodes, shape.request_C, gpu_milli, wanted, table_after(shape.info), UINT64_MAX, nodes.allowed_B(shape))
 
 
 cdef bint has_room_on_rows(
-    Nodes nodes, const double *request_C, double gpu_milli, Py_ssize_t wanted, int plane, uint64_t classes, const uint64_t *allowed_B
+    Nodes nodes, const double *request_C, double gpu_milli, Py_ssize_t wanted, int table, uint64_t classes, const uint64_t *allowed_B
 ) noexcept nogil:
     """Return whether ``wanted`` equal Pods may fit at once. Of a row's single GPUs, it checks only that one such Pod may fit.
 
@@ -68,11 +69,11 @@ cdef bint has_room_on_rows(
     cdef uint64_t rows
     for block in range(nodes.block_count):
         rows = UINT64_MAX if allowed_B == NULL else allowed_B[block]
-        rows = rows_with_room(nodes, request_C, plane, block, rows, NULL)
+        rows = rows_with_room(nodes, request_C, table, block, rows, NULL)
         while rows:
             row = take_row(&rows, block)  # removes the first row from the set
-            if classes & nodes.plan.classes_N[row] and nodes.may_have_gpus(row, gpu_milli, plane):
-                wanted -= copies_on_row(nodes, nodes.room_on(row, plane), request_C, wanted)
+            if classes & nodes.plan.classes_N[row] and nodes.may_have_gpus(row, gpu_milli, table):
+                wanted -= copies_on_row(nodes, nodes.room_on(row, table), request_C, wanted)
                 if not wanted:
                     return True
     return False

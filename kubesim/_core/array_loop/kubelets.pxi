@@ -1,15 +1,16 @@
 # Run the units that are bound, and report their starts and exits. The references are _core/replay/kubelets.pyx and progress.pyx.
 #
-# A unit *works* while its containers run. ``start`` sets a timer, an ``Exit``, and gives it and the unit the same serial number, the
-# *ticket*. If the unit is preempted, its ticket is cleared, which cancels the timer without a search. Statuses are written at the end of an
-# *instant*, one value of the clock. Arrays in ``_J`` have an entry per job, and in ``_P`` per Pod.
+# ``start`` sets a timer, an ``Exit``, and gives it and the unit the same serial number. If the unit is preempted, its number is cleared,
+# which cancels the timer without a search. Statuses are written at the end of an *instant*, one value of the clock. Arrays in ``_J`` have
+# an entry per job, and in ``_P`` per Pod.
 #
-# An *exit* is the unit's own; an *end* is what the store records, and may also be a preemption or a suspension. An *attempt* is one life of
-# a unit. ``store.log`` is the table of all attempts, in which ``unit.number`` is an index, and a time that is not set is NEVER.
+# A unit exits when its containers finish or reach their time limit. The store also records it as ended if it is preempted or suspended. An
+# *attempt* is one life of a unit. ``store.log`` is the table of all attempts, in which ``unit.number`` is an index, and a time that is not
+# set is NEVER. A unit is a gang, or one Pod of any other job.
 
-# How long at least one unit of a job has worked. Units that work from 10 to 30 and from 20 to 50 make one period, of -10 + 50 = 40.
+# How long at least one unit of a job has run. Units that run from 10 to 30 and from 20 to 50 make one period, of -10 + 50 = 40.
 cdef struct JobTime:
-    Py_ssize_t working_count  # the job's units that work now
+    Py_ssize_t working_count  # the job's units whose containers run now
     int64_t running_ns        # the ends of the periods in which that count was above 0, minus their starts
 
 
@@ -25,7 +26,7 @@ cdef class Kubelets:
     cdef Fifo reports                # of ``Report``: the statuses to write at the end of this instant
     cdef Heap exits                  # of ``Exit``. A cancelled one stays until it is the first
     cdef Py_ssize_t cancelled_count  # how many of those are cancelled
-    cdef int64_t last_ticket         # that of the newest ``Exit``
+    cdef int64_t last_serial         # that of the newest ``Exit``
     cdef int64_t exit_ns             # the time of the first ``Exit``, or NO_TIME
     cdef JobTime *time_J             # NULL if each job has one Pod, since the log then has its time
     cdef int64_t *lost_ns_P          # how long each Pod has run in attempts that were preempted; NULL with only one priority
@@ -41,8 +42,8 @@ cdef class Kubelets:
             self.lost_ns_P = <int64_t *> memory.zeroed(self.view.pod_count * sizeof(int64_t))
 
     def __dealloc__(self):
-        PyMem_RawFree(self.reports.block)
-        PyMem_RawFree(self.exits.block)
+        PyMem_RawFree(self.reports.buffer)
+        PyMem_RawFree(self.exits.buffer)
 
     cdef inline int start(self, Unit *unit) except -1 nogil:
         self.report(unit, RUNNING)
@@ -52,17 +53,17 @@ cdef class Kubelets:
         """Start the work of a unit, and set the timer of its exit."""
         require(not unit.is_working, "a unit starts twice")
         self.set_working(unit, True)
-        cdef int64_t run_ns = self.plan_exit(unit) if self.tracker is None else self.tracker.record_start(unit)
+        cdef int64_t run_ns = self.choose_exit(unit) if self.tracker is None else self.tracker.record_start(unit)
         if run_ns < 0:  # it runs for ever
             return 0
         # An exit that lies beyond 64 bits must still keep the replay from being idle.
         run_ns = min(run_ns, NO_TIME - 1 - self.instant.now_ns)
-        self.last_ticket += 1
-        unit.exit_ticket = self.last_ticket
-        push[Exit](&self.exits, Exit(self.instant.now_ns + run_ns, self.last_ticket, unit))
+        self.last_serial += 1
+        unit.exit_serial = self.last_serial
+        push[Exit](&self.exits, Exit(self.instant.now_ns + run_ns, self.last_serial, unit))
         self.exit_ns = self.first_exit().time_ns
 
-    cdef inline int64_t plan_exit(self, Unit *unit) noexcept nogil:
+    cdef inline int64_t choose_exit(self, Unit *unit) noexcept nogil:
         """Set a unit's ``exit_state``, and return how long it will run. That is negative if it has no duration and no time limit."""
         cdef int64_t duration_ns = value_at(self.view.duration_ns_J, unit.job)
         cdef int64_t limit_ns = value_at(self.view.time_limit_ns_J, unit.job)
@@ -92,7 +93,7 @@ cdef class Kubelets:
         cdef Exit timer
         pop(&self.exits, &timer)
         cdef Unit *unit = timer.unit
-        require(timer.ticket == unit.exit_ticket, "a cancelled timer fires")
+        require(timer.serial == unit.exit_serial, "a cancelled timer fires")
         require(timer.time_ns == self.instant.now_ns, "a unit exits late")
         self.stop(unit)
         return unit
@@ -115,14 +116,14 @@ cdef class Kubelets:
 
     cdef inline void halt(self, Unit *unit) noexcept nogil:
         """Stop a unit before its exit."""
-        if unit.exit_ticket:
+        if unit.exit_serial:
             self.cancelled_count += 1
         self.stop(unit)
 
     cdef inline void stop(self, Unit *unit) noexcept nogil:
         """Stop the work of a unit, and find the next exit that is not cancelled."""
         self.set_working(unit, False)
-        unit.exit_ticket = 0
+        unit.exit_serial = 0
         if self.cancelled_count:
             self.drop_cancelled_exits()
         if not self.exits.count:
@@ -137,13 +138,13 @@ cdef class Kubelets:
     cdef void drop_cancelled_exits(self) noexcept nogil:
         """Remove the cancelled timers from the top of the heap."""
         cdef Exit cancelled
-        while self.cancelled_count and self.first_exit().ticket != self.first_exit().unit.exit_ticket:
+        while self.cancelled_count and self.first_exit().serial != self.first_exit().unit.exit_serial:
             pop(&self.exits, &cancelled)
             self.cancelled_count -= 1
 
     cdef inline Exit *first_exit(self) noexcept nogil:
         require(self.exits.count > 0, "a timer is missing")
-        return <Exit *> self.exits.block
+        return <Exit *> self.exits.buffer
 
     # ---- reports -----------------------------------------------------------------------------------------------------------------
 

@@ -1,8 +1,8 @@
 # The table of all attempts, which becomes the results. It has the fields of _core/replay/attempts.pxd.
 #
-# An *attempt* is one life of a Pod, from its creation to its end: a Pod that is preempted once has two. Its *number* is its index in the
-# table, and its fields are int64 values such as NODE and BOUND_NS, which are NEVER until they are set.
-# The attempts of its Pods are consecutive, from ``unit.number`` on.
+# An *attempt* is one life of a Pod, from its creation to its end: a Pod that is preempted once has two. Attempts are numbered in the order
+# of their creation, and those of a unit's Pods are consecutive, from ``unit.number`` on. The fields of an attempt are int64 values such as
+# NODE and BOUND_NS, which are NEVER until they are set. A unit is a gang, or one Pod of any other job.
 
 
 @cython.final

@@ -63,12 +63,12 @@ cdef inline void *take_record(FreeList *records, Memory memory) except NULL nogi
 
 cdef int refill(FreeList *records, Memory memory) except -1 nogil:
     """Allocate some more records, and add them to the list."""
-    cdef char *block = <char *> memory.zeroed(RECORDS_PER_REFILL * records.record_bytes)
+    cdef char *chunk = <char *> memory.zeroed(RECORDS_PER_REFILL * records.record_bytes)
     cdef Py_ssize_t index
     if IS_CHECKED:
         records.used_count += RECORDS_PER_REFILL  # ``free_record`` subtracts them again
     for index in range(RECORDS_PER_REFILL):
-        free_record(records, block + index * records.record_bytes)
+        free_record(records, chunk + index * records.record_bytes)
 
 
 cdef inline void free_record(FreeList *records, void *record) noexcept nogil:

@@ -3,11 +3,12 @@
 # A *block* is 64 rows. The *columns* are the resources, and then the number of Pods. Suffixes give the dimensions: N rows, B blocks, C
 # columns. A Pod's *shape* is its requests, priority and allowed rows.
 #
-# A *priority level* is the position of a priority, with 0 for the lowest, and a *plane* is the room on all rows for one level (planes.pxi).
+# A *priority level* is the position of a priority, with 0 for the lowest. The free capacity of a node differs from level to level, so
+# ``table`` selects one of the tables of capacity_tables.pxi.
 #
 # A ``Unit`` is the record of a Pod, and ``shape.info`` has what its template says. ``info.mask`` is the index (suffix M) of the set of rows
 # that it may use. Such a set has a bit per row, so one word per block. ``shape.gpu_milli`` is the request of GPUs in thousandths, and is 0
-# unless Pods share GPUs. ``free_G`` has the free thousandths of each GPU of a node.
+# unless Pods share GPUs. ``free_G`` has the free thousandths of each GPU of a node. A row is a node's index.
 
 
 @cython.final
@@ -22,8 +23,8 @@ cdef class Nodes:
     cdef Py_ssize_t width      # the number of columns
     cdef Py_ssize_t size       # the number of rows, padded to whole blocks
     cdef Py_ssize_t block_count
-    cdef double *free_CN       # plane 0: what the Pods on each row, and those nominated to it, leave
-    cdef PlaneCache planes     # the other planes; None with only one level
+    cdef double *free_CN       # table 0: what the Pods on each row, and those nominated to it, leave
+    cdef TableCache tables     # the other capacity tables; None with only one level
     cdef Residents residents   # the Pods on each row; None with only one level and no faults
     cdef int32_t *exclusion_M  # see faults.pxi; NULL without faults
     cdef int64_t *used_NC      # what the Pods on each row request
@@ -59,8 +60,8 @@ cdef class Nodes:
         self.unscored_B = self.nominated_B + self.block_count
         self.nominated_N = <Unit **> memory.zeroed(self.size * sizeof(Unit *))
         if plan.priority_count > 1:
-            self.residents = Residents(self.size, memory, has_tiers=True)
-            self.planes = PlaneCache(self, memory)
+            self.residents = Residents(self.size, memory, has_sums=True)
+            self.tables = TableCache(self, memory)
         if plan.shares_gpus:
             self.devices_N = <Devices *> memory.zeroed(self.size * sizeof(Devices))
             self.reserved_N = <uint32_t *> memory.zeroed(self.size * sizeof(uint32_t))
@@ -72,16 +73,16 @@ cdef class Nodes:
 
     # ---- reading -------------------------------------------------------------------------------------------------------------
 
-    cdef inline const double *room_CN(self, int plane, Py_ssize_t block, uint64_t rows) noexcept nogil:
-        """Return a plane, whose columns are ``size`` apart. Only these ``rows`` of a block may be read, and only until the next call."""
+    cdef inline const double *room_CN(self, int table, Py_ssize_t block, uint64_t rows) noexcept nogil:
+        """Return a capacity table, whose columns are ``size`` apart. Only these ``rows`` of a block are valid, until the next call."""
         # Without preemption, the levels differ only where Pods are nominated.
-        if plane and (is_after_preemption(plane) or rows & self.nominated_B[block]):
-            return self.planes.read(self, plane, block, rows)
+        if table and (is_after_preemption(table) or rows & self.nominated_B[block]):
+            return self.tables.read(self, table, block, rows)
         return self.free_CN
 
-    cdef inline const double *room_on(self, size_t row, int plane) noexcept nogil:
+    cdef inline const double *room_on(self, size_t row, int table) noexcept nogil:
         """As ``room_CN``, but return a pointer to one row's first column."""
-        return self.room_CN(plane, row // BLOCK_ROWS, row_bit(row)) + row
+        return self.room_CN(table, row // BLOCK_ROWS, row_bit(row)) + row
 
     cdef inline const uint64_t *allowed_B(self, const Shape *shape) noexcept nogil:
         """Return the set of the rows that a Pod's selectors and tolerations allow."""
@@ -100,27 +101,27 @@ cdef class Nodes:
             return 0
         return self.rows_at_least(self.changed_at_N, since + 1, block, UINT64_MAX)
 
-    cdef inline bint has_room(self, Py_ssize_t row, const double *request_C, int plane) noexcept nogil:
+    cdef inline bint has_room(self, Py_ssize_t row, const double *request_C, int table) noexcept nogil:
         """Return whether amounts fit on a row. Nominations can make the room negative, which does not keep a request of 0 away."""
         cdef Py_ssize_t column
-        cdef const double *room = self.room_on(row, plane)
+        cdef const double *room = self.room_on(row, table)
         for column in range(self.width):
             if request_C[column] > room[column * self.size] and request_C[column]:
                 return False
         return True
 
-    cdef inline uint64_t rows_with_victims(self, int plane, Py_ssize_t block, uint64_t rows) noexcept nogil:
-        """Return those of a block's ``rows`` that have a Pod which ``plane`` counts as evicted."""
-        if not is_after_preemption(plane):
+    cdef inline uint64_t rows_with_victims(self, int table, Py_ssize_t block, uint64_t rows) noexcept nogil:
+        """Return those of a block's ``rows`` that have a Pod which ``table`` counts as evicted."""
+        if not is_after_preemption(table):
             return 0
-        cdef const double *victim_count_N = self.room_CN(plane, block, rows) + self.width * self.size
+        cdef const double *victim_count_N = self.room_CN(table, block, rows) + self.width * self.size
         return self.rows_at_least(victim_count_N, 1, block, rows)
 
-    cdef inline bint may_have_gpus(self, size_t row, double gpu_milli, int plane) noexcept nogil:
+    cdef inline bint may_have_gpus(self, size_t row, double gpu_milli, int table) noexcept nogil:
         """Return False if a request cannot fit on the single GPUs of a row. Where Pods can be evicted, any GPU may become free."""
         if not gpu_milli or gpu_milli <= self.gpu_room_N[row]:
             return True
-        return self.rows_with_victims(plane, row // BLOCK_ROWS, row_bit(row)) != 0
+        return self.rows_with_victims(table, row // BLOCK_ROWS, row_bit(row)) != 0
 
     cdef bint has_gpus(self, Py_ssize_t row, const Shape *shape, Devices devices) noexcept nogil:
         """Return whether a Pod fits on the GPUs ``devices`` of a row, once the nominated Pods have taken theirs."""
@@ -133,7 +134,7 @@ cdef class Nodes:
 
     cdef bint fits(self, Py_ssize_t row, const Shape *shape) noexcept nogil:
         """Return whether a Pod passes all filters on a row."""
-        if not has_row(self.allowed_B(shape), row) or not self.has_room(row, shape.request_C, plane_now(shape.info)):
+        if not has_row(self.allowed_B(shape), row) or not self.has_room(row, shape.request_C, table_now(shape.info)):
             return False
         if not shape.gpu_milli:
             return True
@@ -157,7 +158,7 @@ cdef class Nodes:
         cdef Py_ssize_t column
         for column in range(self.width):
             self.free_CN[column * self.size + row] -= sign * shape.request_C[column]
-        cdef double pod_room = self.free_CN[(self.width - 1) * self.size + row]  # no plane has less room than plane 0
+        cdef double pod_room = self.free_CN[(self.width - 1) * self.size + row]  # no capacity table has less room than table 0
         self.least_pod_room = min(self.least_pod_room, pod_room)
         self.mark_changed(row)
 
@@ -181,7 +182,7 @@ cdef class Nodes:
             self.check_row(row)
 
     cdef inline void check_row(self, Py_ssize_t row) noexcept nogil:
-        """The Pods of a row must fit on it, and plane 0 must have what they and the nominated Pods leave."""
+        """The Pods of a row must fit on it, and table 0 must have what they and the nominated Pods leave."""
         cdef Py_ssize_t column
         cdef double used, room
         cdef Unit *other
@@ -226,7 +227,7 @@ cdef class Nodes:
         pod.devices = devices
         if self.residents is not None:
             self.residents.add(pod)
-            self.mark_changed(row)  # a plane may have been read since ``occupy``
+            self.mark_changed(row)  # a capacity table may have been read since ``occupy``
 
     cdef inline void forget(self, Unit *pod) noexcept nogil:
         """Take a Pod off its row, which undoes ``occupy`` and ``settle``."""

@@ -1,7 +1,8 @@
-# The shortcut for queue="fifo" (arrival_order.pxi) in a run that takes jobs (open_run.pxi). The *head* is the first waiting job.
+# The shortcut for queue="fifo" (arrival_order.pxi) in an open run (open_run.pxi). Only the head of the queue can start.
 #
 # An ordinary replay stays in ``wait_for_room`` until the head fits. Here control returns to the caller after each exit, so that state is
 # kept in ``is_head_blocked`` and ``head_row``. Array suffixes: K kinds of job, F fields, T templates, M masks, B blocks, C columns, N rows.
+# A row is a node's index.
 
 
 cdef bint suits_shortcut(OpenLoop run, const int64_t *job) noexcept:

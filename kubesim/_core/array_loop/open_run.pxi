@@ -1,17 +1,16 @@
 # Run a loop one instant at a time, so that its caller can add jobs in between. submit.pxi has the methods that users call.
 #
-# The loop's trace begins as spare room. A submitted job waits in a heap, and is written into the trace when it arrives, so that the trace
-# stays in order of arrival. A job's *number* counts the submissions, and its *index* the arrivals. Its *kind* is what many jobs share: its
-# Pod template, whether it is a gang, and its requests of other resources than cpu and memory. The *given* jobs are those of the trace that
-# the run began with.
+# The loop's trace begins as unused capacity. A submitted job waits in a heap, and is written into the trace when it arrives, so that the
+# trace stays in order of arrival. So a job has two identifiers: ``number`` counts the submissions, and ``index`` the arrivals. Its *kind*
+# is what many jobs share: its Pod template, whether it is a gang, and its requests of other resources than cpu and memory.
 #
 # Behind a batch queue, an instant in which Pods exit or jobs are cancelled has two halves: those ends, and the queue's decision. The run is
 # *held* between them, so a job that is submitted or cancelled at an end joins that instant. Any other instant is *closed*, which means run
 # to its end, as soon as it begins.
 #
-# *The shortcut* is that for queue="fifo" (open_fifo.pxi), which has no batch queue. Its *head* is the first waiting job.
+# With queue="fifo", the shortcut in open_fifo.pxi takes the place of the batch queue.
 #
-# Array suffixes: S jobs by number, J jobs by index, K kinds, P Pods, R resources, F fields.
+# Array suffixes: S jobs by number, J jobs by index, K kinds, P Pods, R resources, F fields. A row is a node's index.
 
 cpdef enum:  # the fields of a submitted job
     JOB_ARRIVAL_NS, JOB_DURATION_NS, JOB_LIMIT_NS, JOB_CANCEL_NS, JOB_CPU, JOB_MEMORY, JOB_KIND, JOB_SIZE, JOB_OWNER
@@ -34,7 +33,7 @@ cdef inline void set_value(Column column, Py_ssize_t index, int64_t value, Py_ss
 
 
 cdef class OpenLoop:
-    """The submitted jobs, and the loop that plays them. The subclass in studies/replay/submissions/run.py builds that loop."""
+    """The submitted jobs, and the loop that runs them. The subclass in studies/replay/submissions/run.py builds that loop."""
 
     cdef ArrayLoop loop
     cdef Heap future                     # of ``Exit``: the arrival and the number of each job that is not in the trace yet
@@ -58,8 +57,8 @@ cdef class OpenLoop:
     cdef readonly bint is_advancing      # it stays set after an exception, and the run can then only be read
     cdef public bint is_changing         # whether its parts do not fit together now; it stays set too, and the run is then of no use
 
-    # With the shortcut:
-    cdef bint is_head_blocked            # whether the head is known to fit nowhere
+    # With the fifo shortcut:
+    cdef bint is_head_blocked            # whether the head of the queue is known to fit nowhere
     cdef Py_ssize_t head_row             # while the run is held: the only row on which the head fits if that is known, or NO_ROW
     cdef Py_ssize_t roomy_row            # where ``suits_shortcut`` has found room last, and begins its next search
 
@@ -71,8 +70,8 @@ cdef class OpenLoop:
         self.closed_ns = -1
 
     def __dealloc__(self):
-        PyMem_RawFree(self.future.block)
-        PyMem_RawFree(self.cancelled_arrivals.block)
+        PyMem_RawFree(self.future.buffer)
+        PyMem_RawFree(self.cancelled_arrivals.buffer)
 
     # ---- changing to a new loop ----------------------------------------------------------------------------------------------
 
@@ -124,7 +123,7 @@ cdef class OpenLoop:
             else:
                 break
             ends.count = 0
-            ends.first = ends.block
+            ends.first = ends.buffer
         self.now_ns = now_ns
         self.closed_ns = closed_ns
 
@@ -144,14 +143,14 @@ cdef class OpenLoop:
 
     cdef inline int admit_jobs(self) except -1:
         """Write the jobs that arrive now into the trace."""
-        cdef Exit due  # its ``ticket`` is the job's number
-        while self.future.count and (<Exit *> self.future.block).time_ns <= self.now_ns:
+        cdef Exit due  # its ``serial`` is the job's number
+        while self.future.count and (<Exit *> self.future.buffer).time_ns <= self.now_ns:
             pop(&self.future, &due)
-            self.index_S[due.ticket] = self.loop.view.job_count
-            self.number_J[self.loop.view.job_count] = due.ticket
-            self.write_job(&self.job_SF[due.ticket, 0])
+            self.index_S[due.serial] = self.loop.view.job_count
+            self.number_J[self.loop.view.job_count] = due.serial
+            self.write_job(&self.job_SF[due.serial, 0])
             self.loop.feed.arrival_ns = self.now_ns
-        while self.cancelled_arrivals.count and (<Exit *> self.cancelled_arrivals.block).time_ns <= self.now_ns:
+        while self.cancelled_arrivals.count and (<Exit *> self.cancelled_arrivals.buffer).time_ns <= self.now_ns:
             pop(&self.cancelled_arrivals, &due)
 
     cdef int write_job(self, const int64_t *job) except -1:
@@ -217,7 +216,7 @@ cdef class OpenLoop:
     cdef inline int64_t next_end_ns(self) noexcept:
         """Return the time of the next exit or cancellation, or NO_TIME."""
         cdef int64_t time_ns = min(self.loop.kubelets.exit_ns, self.loop.feed.cancel_ns)
-        return min(time_ns, (<Exit *> self.cancelled_arrivals.block).time_ns) if self.cancelled_arrivals.count else time_ns
+        return min(time_ns, (<Exit *> self.cancelled_arrivals.buffer).time_ns) if self.cancelled_arrivals.count else time_ns
 
     cdef int join_held_instant(self) except -1:
         """Carry out a new cancellation of the held instant. A new loop would do so in its first half, and must have the same past."""
@@ -255,9 +254,9 @@ cdef class OpenLoop:
     cdef inline int64_t next_ns(self, bint counts_background) noexcept:
         """Return the time of the next instant, or NO_TIME.
 
-        Periodic events, such as the scheduler's retries, are in the *background*. If only they are left, they need ``counts_background``.
+        Periodic events, such as the scheduler's retries, do not keep a run alive. If only they are left, they need ``counts_background``.
         """
-        cdef int64_t time_ns = (<Exit *> self.future.block).time_ns if self.future.count else NO_TIME
+        cdef int64_t time_ns = (<Exit *> self.future.buffer).time_ns if self.future.count else NO_TIME
         if self.loop.keeps_arrival_order:
             time_ns = min(time_ns, self.loop.kubelets.exit_ns)
         else:

@@ -1,16 +1,17 @@
 # Place the Pods of a unit one after the other, so that each sees the earlier ones on their nodes. The placement is then bound or undone.
 #
-# A *shape* is a Pod's requests, priority and allowed rows. To *count* a Pod on a row is to take its requests from the room there.
+# A *shape* is a Pod's requests, priority and allowed rows. Each placed Pod's requests are subtracted from the free capacity of its row.
 #
-# The scheduler places gangs this way. A *batch queue*, which holds jobs back and decides when each starts, asks for a *trial*, which
-# uses up no random numbers. A trial may have *limits*: an int64 array that says how many Pods of the unit each row may take.
-# For example, with the limits [0, 2, 1], a gang of three must put two Pods on row 1 and one on row 2, however well row 0 scores.
-# If it matters which Pod goes where, the limits are instead a list with the row of each Pod.
+# The scheduler places gangs this way. A batch queue, which decides when each job starts, asks for a *trial*: a dry run that uses up no
+# random numbers. It may pass ``limits``, an int64 array with the most Pods of the unit that each row may take. For example, with the limits
+# [0, 2, 1], a gang of three must put two Pods on row 1 and one on row 2, however well row 0 scores. If it matters which Pod goes where, the
+# limits are instead a list with the row of each Pod.
 #
 # A Pod is an index into the trace, and a unit has the ``size`` Pods from ``first_pod`` on. An array in ``_N`` has an entry per row, and one
 # in ``_P`` per Pod. A set of rows (suffix ``_B``) has a bit per row, in one word for each *block* of 64 rows.
 #
 # The reference implementation, which must choose the same rows, is scheduler/loop/dry_run.py.
+# A unit is a gang, or one Pod of any other job. A row is a node's index.
 
 
 cdef struct ChoiceState:  # what a choice of a row advances
@@ -35,14 +36,14 @@ cdef inline void restore_choices(Chooser chooser, const ChoiceState *saved) noex
 cdef class Placer:
     """Holds one unfinished placement.
 
-    After ``place`` or ``place_on_trial``, even one that has failed, the placed Pods are still counted. The caller must then call ``undo``,
-    or call ``next_placement`` for each Pod and bind it.
+    After ``place`` or ``place_on_trial``, even one that has failed, the placed Pods still take their room. The caller must then call
+    ``undo``, or call ``next_placement`` for each Pod and bind it.
     """
 
     cdef TraceView view   # reads the jobs and the Pods of the trace
     cdef Nodes nodes      # the room on each row
     cdef Chooser chooser  # filters and scores the rows for one Pod (choice.pxi)
-    cdef Fifo placed      # a queue with the row (``Placement``) of each Pod placed so far. These Pods are counted on their rows
+    cdef Fifo placed      # a queue with the row (``Placement``) of each Pod placed so far. These Pods take room on their rows
     cdef const int64_t *limit_N  # the limits of this trial
     cdef int64_t *taken_N        # how many Pods this trial has put on each row; NULL until a trial has limits
     cdef uint64_t *open_B        # the rows that may take one more
@@ -57,10 +58,10 @@ cdef class Placer:
         self.chooser = chooser
 
     def __dealloc__(self):
-        PyMem_RawFree(self.placed.block)
+        PyMem_RawFree(self.placed.buffer)
 
     cdef bint place(self, Shape *shape, Py_ssize_t first_pod, Py_ssize_t size, bint has_limits) except -1 nogil:
-        """Count each Pod on its best row, and return whether all have one. ``shape`` ends as that of the last Pod that was tried.
+        """Put each Pod on its best row, and return whether all have one. ``shape`` ends as that of the last Pod that was tried.
 
         The caller fills ``shape`` for any Pod of the unit, since they differ only in their requests. With ``has_limits``, call
         ``read_limits`` first.
@@ -81,7 +82,7 @@ cdef class Placer:
         append[Placement](&self.placed, Placement(row, self.nodes.occupy(row, shape)))
 
     cdef inline Placement next_placement(self) noexcept nogil:
-        """Remove the first Pod from the placement, and return its row and GPUs. It stays counted there."""
+        """Remove the first Pod from the placement, and return its row and GPUs. It keeps its room there."""
         cdef Placement placement
         take(&self.placed, &placement)
         return placement

@@ -6,13 +6,13 @@
 #
 # Such a run holds the GIL throughout.
 #
-# A *batch queue* holds jobs back, and decides when each starts. A unit has the ``size`` Pods of the trace from index ``pod`` on, and an
-# *attempt* is one life of it. An array in ``_P`` has an entry per Pod.
+# A unit has the ``size`` Pods of the trace from index ``pod`` on, and an *attempt* is one life of it. An array in ``_P`` has an entry per
+# Pod. A unit is a gang, or one Pod of any other job.
 
 
 @cython.final
 cdef class ProgressTracker:
-    """Reports each start, exit and end of a unit to ``progress``. An *exit* is the unit's own; an *end* may also be an interruption."""
+    """Tells ``progress`` when a unit starts, when its containers exit, and when its attempt ends, which may be by an interruption."""
 
     cdef Progress progress
     cdef Unit **started_P  # at a unit's first Pod, the attempt that has reached its kubelets and not ended; otherwise NULL

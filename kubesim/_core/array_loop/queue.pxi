@@ -1,16 +1,17 @@
 # The array loop's scheduling queue. The references are _core/scheduler/queue.pyx and waiting.pyx.
 #
-# A new unit is ``active``. If it fails, it is ``waiting`` until room becomes free, or until a periodic *flush* finds that it has waited too
-# long. It then goes through ``backoff`` to ``active`` again.
+# As upstream, a new unit is ``active``. If it fails, it is ``waiting`` until room becomes free, or until the periodic flush of the
+# unschedulable Pods finds that it has waited too long. It then goes through ``backoff`` to ``active`` again.
 #
 # Retrying every waiting unit whenever a Pod ends would take quadratic time. So units that have failed together form a *cohort*, a tree that
-# moves through the queue as one *entry*, whose ``unit`` is the root. The *screen* takes out only the units that may fit. If that is C in
-# the cohort (A, B, C, D), then C is tried, (A, B) waits again as if it had failed, and (D) keeps the cohort's place.
+# moves through the queue as if it were one unit: its root. The *screen* takes out only the units that may fit. If that is C in the cohort
+# (A, B, C, D), then C is tried, (A, B) waits again as if it had failed, and (D) keeps the cohort's place.
 #
 # A *priority level* is the position of a priority among those of the trace, with 0 for the lowest.
 #
 # A cohort's ``screened_at`` is the value of ``nodes.version``, a count of the changes to nodes, at which it fitted nowhere. A unit's
 # ``attempt_count`` counts its real attempts. Its ``failure_count`` sets its back-off, and includes the retries that the screen has skipped.
+# A unit is a gang, or one Pod of any other job.
 
 cdef enum:
     DOUBLINGS_MAX = 40  # of a back-off
@@ -29,7 +30,7 @@ cdef class Queue:
     cdef Heap active              # of ``QueuedEntry``: ready to be tried
     cdef Heap backoff             # of ``QueuedEntry``: worth retrying, but they have failed a short time ago
     cdef Fifo waiting             # of ``WaitingEntry``: unschedulable, the oldest first
-    cdef int64_t last_ticket      # the serial number of the newest ``QueuedEntry``
+    cdef int64_t last_serial      # the serial number of the newest ``QueuedEntry``
     cdef Py_ssize_t member_count  # the units in cohorts, and the ``further_count`` of all waiting entries
     cdef Py_ssize_t cohort_member_count  # only the former. Neither counts the units that ``remove`` has left in their cohorts
 
@@ -39,16 +40,16 @@ cdef class Queue:
         self.screen = screen
 
     def __dealloc__(self):
-        PyMem_RawFree(self.active.block)
-        PyMem_RawFree(self.backoff.block)
-        PyMem_RawFree(self.waiting.block)
+        PyMem_RawFree(self.active.buffer)
+        PyMem_RawFree(self.backoff.buffer)
+        PyMem_RawFree(self.waiting.buffer)
 
     cdef inline int activate(self, Unit *unit, int64_t queued_ns) except -1 nogil:
         self.add(&self.active, unit, queued_ns, backoff_end_ns=0)
 
     cdef inline int add(self, Heap *heap, Unit *unit, int64_t queued_ns, int64_t backoff_end_ns) except -1 nogil:
-        self.last_ticket += 1
-        push[QueuedEntry](heap, QueuedEntry(sort_key_of(unit, backoff_end_ns), queued_ns, self.last_ticket, unit))
+        self.last_serial += 1
+        push[QueuedEntry](heap, QueuedEntry(sort_key_of(unit, backoff_end_ns), queued_ns, self.last_serial, unit))
 
     cdef inline bint pop(self, int64_t now_ns, Unit **unit) except -1 nogil:
         """Write the next unit to try, and return whether there is one. If no entry is active, one that backs off is tried early.
@@ -134,7 +135,7 @@ cdef class Queue:
         cdef Py_ssize_t count = self.waiting.count
         cdef WaitingEntry entry
         cdef bint may_be_helped
-        self.instant.count_steps(count)  # this work brings the next check for signals, such as Ctrl-C, closer
+        self.instant.count_operations(count)  # this work brings the next check for signals, such as Ctrl-C, closer
         for _ in range(count):
             take(&self.waiting, &entry)
             # ``reasons`` is 0 if the unit's selectors allow no node, so that more room cannot help it.
@@ -200,7 +201,7 @@ cdef class Queue:
         cdef int failure_count = root.failure_count
         cdef int64_t screened_at = root.screened_at
         cdef Unit *found = self.screen.split(root, now_ns)
-        self.instant.count_steps(self.screen.step_count())
+        self.instant.count_operations(self.screen.operation_count())
         if self.screen.after == NULL:
             pop(heap, &emptied)
         else:
@@ -245,7 +246,7 @@ cdef inline int64_t backoff_end_of(const QueuedEntry *entry) noexcept nogil:
 
 
 cdef inline QueuedEntry *first_entry(Heap *heap) noexcept nogil:
-    return <QueuedEntry *> heap.block
+    return <QueuedEntry *> heap.buffer
 
 
 cdef inline Unit *as_cohort(Unit *root, int failure_count, int64_t screened_at) noexcept nogil:

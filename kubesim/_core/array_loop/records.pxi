@@ -5,7 +5,8 @@
 # blocks, M masks, T Pod templates.
 #
 # A *mask* is a set of rows that some template's selectors and tolerations allow. An *attempt* is one life of a unit, from its creation to
-# its end, and the *log* is the table of all attempts. A row's *residents* are the Pods bound to it. *Kernels* are vectorized C loops.
+# its end, and ``Log`` records all attempts. The score kernels are the scheduler's vectorized C loops.
+# A unit is a gang, or one Pod of any other job. A row is a node's index.
 
 cpdef enum:
     RESOURCES_MAX = 6
@@ -27,7 +28,7 @@ cdef extern from *:
 cdef struct TemplateInfo:  # what the scheduler reads in a template
     int64_t mask           # the number of the set of rows that its selectors and tolerations allow
     int64_t priority
-    int64_t priority_level  # orders the priorities of the trace, from 0 up; a run that takes jobs leaves gaps for new ones
+    int64_t priority_level  # orders the priorities of the trace, from 0 up; an open run leaves gaps for new ones
     int64_t may_preempt    # whether it may evict Pods of a lower priority
     int64_t gpu_share      # the thousandths of one GPU that it requests
 
@@ -55,11 +56,11 @@ cdef struct Status:  # one version of the status of a pending Pod
 
 
 cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, bound and ended together, so they share this record
-    # The header. A kubelet's queued status or timer may outlive its unit, and reads ``number`` or ``exit_ticket`` to find that out.
-    Unit *next               # the following Pod in its row's list of residents, or of nominated Pods
-    Unit *previous           # the preceding Pod in its row's list of residents
+    # The header. A kubelet's queued status or timer may outlive its unit, and reads ``number`` or ``exit_serial`` to find that out.
+    Unit *next               # the following Pod in its row's list of bound Pods, or of nominated Pods
+    Unit *previous           # the preceding Pod in its row's list of bound Pods
     int64_t number           # the index of its first Pod's attempt in the log, or FREED
-    int64_t exit_ticket      # the serial number of the timer that will end it; 0 without one
+    int64_t exit_serial      # the serial number of the timer that will end it; 0 without one
 
     int32_t pod              # the index of its first Pod in the trace
     int32_t job              # the index of its job
@@ -79,7 +80,7 @@ cdef struct Unit:  # one attempt of a unit. The Pods of a gang are created, boun
     Unit *gang               # a member's gang; otherwise NULL
     Unit *stand_in           # the member of a gang in a cohort whose new nomination causes a retry
     int32_t trial_row        # where ``GangTrial`` has put a member
-    int32_t notified_count   # if the members of a gang end one by one, those of whose end the feed has heard
+    int32_t notified_count   # if the members of a gang end one by one, those whose end the feed has received
     int32_t delivered_count  # those whose end the watch has delivered
 
     # While it is pending:

@@ -1,20 +1,20 @@
-# Declarations for score_index.pyx, which finds the best nodes for a Pod. That file and ladders.pxd explain the terms.
+# Declarations for score_index.pyx, which finds the best nodes for a Pod. That file and bucket_arrays.pxd explain the terms.
 # A *row* is the index of a node. Array suffixes: N rows, R resources, and B the words of a set of rows, which has one bit for each row.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
-from kubesim._core.array_loop.ladders cimport KINDS_MAX, LADDER_COUNT, Ladder, NodeKind, SortedNodes
+from kubesim._core.array_loop.bucket_arrays cimport ARRAYS_PER_KIND, KINDS_MAX, BucketArray, NodeKind, SortedNodes
 from kubesim._core.scheduler.kernels cimport Amounts, Kernels, Query, Term, Totals
 
 cdef enum:
     NO_ANSWER = -1  # the result of a search that has given up
 
 
-cdef struct Cursor:  # the next rung of a ladder that a search would score
-    int64_t ceiling         # of that rung; 0 once the ladder has none left
-    int64_t lowest_ceiling  # that of rung 0
-    int rung
-    Ladder *ladder
+cdef struct Cursor:  # the next bucket of a bucket array that a search would score
+    int64_t upper_bound   # of that bucket; 0 once the bucket array has none left
+    int64_t lowest_bound  # that of bucket 0
+    int bucket
+    BucketArray *bucket_array
     NodeKind *kind
 
 
@@ -33,14 +33,14 @@ cdef struct IndexCounts:  # how often each outcome has occurred, so that the tes
 cdef class ScoreIndex:
     cdef const Kernels *kernels
     cdef SortedNodes nodes
-    cdef list memory  # owns all arrays except those of the rungs
+    cdef list memory  # owns all arrays except those of the buckets
 
     # The present search:
-    cdef Query query      # a copy of the caller's query that points at the arrays of one rung
+    cdef Query query      # a copy of the caller's query that points at the arrays of one bucket
     cdef TermCopy *terms  # the terms of its lists ``fit``, ``allocation`` and ``balance``, in that order
     cdef Py_ssize_t term_count
-    cdef Totals totals    # the kernel's output for one rung; reset to 0 after each rung
-    cdef Cursor cursors[KINDS_MAX * LADDER_COUNT]
+    cdef Totals totals    # the kernel's output for one bucket; reset to 0 after each bucket
+    cdef Cursor cursors[KINDS_MAX * ARRAYS_PER_KIND]
     cdef Py_ssize_t cursor_count
     cdef int32_t best_total
     cdef int32_t *ties    # the rows with that total. The negative number ``~row`` stands for all empty rows of that row's kind

@@ -2,32 +2,34 @@
 # The checked build (``make debug``) turns ``nonecheck`` on, with which Cython refuses ``self.count += 1`` without the GIL.
 """Find the best nodes for a Pod without scoring all nodes.
 
-A node's *total* is 1 plus its scores from NodeResourcesFit and NodeResourcesBalancedAllocation. The nodes are kept sorted into groups,
-called *rungs*. For a Pod, each rung has a *ceiling*: an upper bound of the totals of its nodes. The scheduler's vectorized loop (the
-*kernel*) scores the rungs from the highest ceiling down, and stops once no other rung can reach the best total. So the result is that of a
-*full pass* over all nodes, ties included.
+A node's *total* is 1 plus its scores from NodeResourcesFit and NodeResourcesBalancedAllocation. The nodes are kept sorted into buckets. For
+a Pod, each bucket has an upper bound of the totals of its nodes. This is a branch-and-bound search: the scheduler's vectorized score kernel
+runs on the buckets from the highest bound down, and stops once no other can reach the best total. So the result, ties included, is that of
+scoring all nodes.
 
-Read the top of ladders.pxd first. It explains how a node's *kind* and *skew* select a *ladder*, and its score a rung of that ladder.
+Read the top of bucket_arrays.pxd first. It explains how a node's *kind* and *skew* select a bucket array, and its score a bucket there.
 
 For example, with the default scores, a Pod requests 15 % of a node's cpu and 6 % of its memory. That lowers the mean free percentage by
-10.5, so a node of rung 70, whose mean is below 71, scores at most 60. The Pod also adds 9 to the skew. That can improve the balance where
+10.5, so a node of bucket 70, whose mean is below 71, scores at most 60. The Pod also adds 9 to the skew. That can improve the balance where
 the skew is negative, for a score of at most 77. Elsewhere it scores at most 73.
 
-====  =========  ===========  ====  ======================  ==========
-Node  Cpu used   Memory used  Rung  Ceiling                 Total
-====  =========  ===========  ====  ======================  ==========
-a     24 %       36 %         70    1 + 60 + 77 = 138       137
-b     32 %       22 %         73    1 + 63 + 73 = 137       135
-c     33 %       25 %         71    1 + 61 + 73 = 135       not scored
-====  =========  ===========  ====  ======================  ==========
+====  =========  ===========  ======  ======================  ==========
+Node  Cpu used   Memory used  Bucket  Upper bound             Total
+====  =========  ===========  ======  ======================  ==========
+a     24 %       36 %         70      1 + 60 + 77 = 138       137
+b     32 %       22 %         73      1 + 63 + 73 = 137       135
+c     33 %       25 %         71      1 + 61 + 73 = 135       not scored
+====  =========  ===========  ======  ======================  ==========
 
-The search scores a, and then b, which might have tied with it. Node c cannot, and neither can any lower rung.
+The search scores a, and then b, which might have tied with it. Node c cannot, and neither can any lower bucket.
 
 To use the index, call ``use_scores`` and ``add_nodes`` once, and ``note_change`` for each node that changes. For each Pod, call
-``accepts``, and then ``search``. Both decline if a full pass would be faster. They estimate that by counting their work, not by a clock.
+``accepts``, and then ``search``. Both decline if a full pass over the nodes would be faster. They estimate that by counting their work, not
+by a clock.
+
 tests/property/test_score_index.py compares the index with a full pass.
 
-Array suffixes: N rows, R resources, and B the words of a set of rows, one for each *block* of 64 rows.
+Array suffixes: N rows, R resources, and B the words of a set of rows, one for each *block* of 64 rows. A row is a node's index.
 """
 
 cimport cython
@@ -35,9 +37,9 @@ from libc.math cimport fabs
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
-from kubesim._core.array_loop.ladders cimport CPU, EMPTY, MEMORY, SLACK, Position
-from kubesim._core.array_loop.ladders cimport find_kinds, free_rungs, mark_stale, move_stale_nodes, padded
-from kubesim._core.array_loop.rungs cimport BOUNDED_RESOURCES, Rung, find_least_used
+from kubesim._core.array_loop.bucket_arrays cimport CPU, EMPTY, MEMORY, SLACK, Position
+from kubesim._core.array_loop.bucket_arrays cimport find_kinds, free_buckets, mark_stale, move_stale_nodes, padded
+from kubesim._core.array_loop.buckets cimport BOUNDED_RESOURCES, Bucket, find_least_used
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, CAPACITY_RATIO, ESTIMATE_PAIR, MOST_ALLOCATED, SCORE_MAX
 from kubesim._core.scheduler.kernels cimport TERMS_MAX, Amounts, Kernels, Query, Term, init_totals, totals_bytes
 from kubesim._core.scheduler.kernels cimport add_row, clear_rows, has_row, overlap
@@ -47,15 +49,15 @@ cdef extern from *:
     int leading_zeros "__builtin_clzll"(unsigned long long) noexcept nogil
 
 cdef enum:
-    NO_RUNG = -1
+    NO_BUCKET = -1
 
-cdef enum:  # the estimated costs of some steps, in units of about a nanosecond
-    RUNG_COST = 50    # to score a rung, apart from the cost of each node
-    SLOT_COST = 1     # to compare a node's total with the best
-    CURSOR_COST = 15  # to put a cursor on a ladder
-    MOVE_COST = 50    # to move a node to another rung
-    CHANGE_COST = 50  # without the index, to update one cached total
-    BLOCK_COST = 6    # without the index, to find the best total of a block
+cdef enum:  # the estimated costs of some operations, in units of about a nanosecond
+    BUCKET_COST = 50     # to score a bucket, apart from the cost of each node
+    COMPARISON_COST = 1  # to compare a node's total with the best
+    CURSOR_COST = 15     # to put a cursor on a bucket array
+    MOVE_COST = 50       # to move a node to another bucket
+    CHANGE_COST = 50     # without the index, to update one cached total
+    BLOCK_COST = 6       # without the index, to find the best total of a block
 
 cdef enum:
     RETRY_SHARE = 32  # while searches are too costly, occasional new tries may add 1/32 to the cost of the run
@@ -82,7 +84,7 @@ cdef class ScoreIndex:
         init_totals(&self.totals, allocate(self.memory, totals_bytes(size)), size)
 
     def __dealloc__(self):
-        free_rungs(&self.nodes)
+        free_buckets(&self.nodes)
 
     cdef void use_scores(self, int strategy, int64_t cpu_weight, int64_t memory_weight, bint has_skew) noexcept:
         """Set the strategy and the weights of NodeResourcesFit, and whether the balance score compares cpu with memory."""
@@ -123,7 +125,7 @@ cdef class ScoreIndex:
         """Return whether a search is possible, and likely to be faster than updating ``change_count`` of the caller's cached totals."""
         cdef Py_ssize_t number
         for number in range(query.allocation_count):
-            if resource_of(self, &query.allocation[number]) > MEMORY:  # the ceilings bound only the scores of cpu and memory
+            if resource_of(self, &query.allocation[number]) > MEMORY:  # the upper bounds cover only the scores of cpu and memory
                 self.counts.other_resource += 1
                 return False
         self.row_cost = 1 if query.method == ESTIMATE_PAIR else 2
@@ -149,7 +151,7 @@ cdef class ScoreIndex:
         """
         move_stale_nodes(&self.nodes)
         begin_search(self, query, classes)
-        cdef bint has_finished = score_rungs(self, allowed_B)
+        cdef bint has_finished = score_buckets(self, allowed_B)
         note_cost(self, self.cost if has_finished else self.cost + pass_cost(self))
         if not has_finished:
             self.counts.gave_up += 1
@@ -180,27 +182,27 @@ cdef inline Py_ssize_t resource_of(ScoreIndex index, const Term *term) noexcept 
     return resource
 
 
-# ---- the ceilings ----------------------------------------------------------------------------------------------------------------
+# ---- the upper bounds ------------------------------------------------------------------------------------------------------------
 
 
 cdef inline int allocation_gain(ScoreIndex index, double cpu_percent, double memory_percent) noexcept nogil:
-    """Return an upper bound of a node's score of NodeResourcesFit minus its rung, for a Pod that requests these percentages.
+    """Return an upper bound of a node's score of NodeResourcesFit minus its bucket's index, for a Pod that requests these percentages.
 
     With LeastAllocated, the result is 0 or negative.
     """
     cdef double mean = index.nodes.cpu_weight * cpu_percent + index.nodes.memory_weight * memory_percent
     cdef double change = mean if index.nodes.prefers_full else -mean
-    # The score is below rung + 1 + change. Adding SCORE_MAX keeps the number positive, so that the conversion rounds down.
+    # The score is below index + 1 + change. Adding SCORE_MAX keeps the number positive, so that the conversion rounds down.
     return <int> (SCORE_MAX + 1 - SLACK + change) - SCORE_MAX
 
 
-cdef inline int balance_ceiling(const Ladder *ladder, double pod_skew, bint scores_change) noexcept nogil:
-    """Return the highest score of NodeResourcesBalancedAllocation on a ladder.
+cdef inline int balance_bound(const BucketArray *bucket_array, double pod_skew, bint scores_change) noexcept nogil:
+    """Return the highest score of NodeResourcesBalancedAllocation in a bucket array.
 
     A node's balance is floor(100 - |skew| / 2). The score is the balance ``after`` the Pod is added, or with ``scores_change``
     floor((150 + after - before) / 2). Both are highest on the node whose skew is nearest to the opposite of the Pod's.
     """
-    cdef double skew = min(max(-pod_skew, ladder.lowest_skew), ladder.highest_skew)
+    cdef double skew = min(max(-pod_skew, bucket_array.lowest_skew), bucket_array.highest_skew)
     if not scores_change:
         return <int> (SCORE_MAX - fabs(skew + pod_skew) / 2 + SLACK)
     # Rounding ``before`` down adds less than 1 to the difference.
@@ -211,7 +213,7 @@ cdef inline int balance_ceiling(const Ladder *ladder, double pod_skew, bint scor
 
 
 cdef void begin_search(ScoreIndex index, const Query *query, uint64_t classes) noexcept nogil:
-    """Put a cursor on each ladder on which the Pod may fit."""
+    """Put a cursor on each bucket array in which the Pod may fit."""
     cdef double request_R[BOUNDED_RESOURCES]
     cdef Py_ssize_t number
     cdef NodeKind *kind
@@ -229,7 +231,7 @@ cdef void begin_search(ScoreIndex index, const Query *query, uint64_t classes) n
             cpu_percent = request_R[<int> CPU] * kind.percent_per_millicore
             memory_percent = request_R[<int> MEMORY] * kind.percent_per_byte
             add_cursors(index, kind, cpu_percent, memory_percent)
-    index.cost = index.nodes.kind_count * LADDER_COUNT * CURSOR_COST + index.nodes.block_count
+    index.cost = index.nodes.kind_count * ARRAYS_PER_KIND * CURSOR_COST + index.nodes.block_count
 
 
 cdef inline void copy_query(ScoreIndex index, const Query *query) noexcept nogil:
@@ -267,70 +269,70 @@ cdef inline bint set_used_max(ScoreIndex index, NodeKind *kind, const double *re
 
 
 cdef inline void add_cursors(ScoreIndex index, NodeKind *kind, double cpu_percent, double memory_percent) noexcept nogil:
-    """Put a cursor on each ladder of a kind, for a Pod that requests these percentages of such a node."""
+    """Put a cursor on each bucket array of a kind, for a Pod that requests these percentages of such a node."""
     cdef const Query *query = &index.query
     cdef int gain = allocation_gain(index, cpu_percent, memory_percent)
     cdef double pod_skew = cpu_percent - memory_percent if index.nodes.has_skew else 0
-    # With MostAllocated, the Pod would bring the mean usage of a higher rung above 100 %. The 1 is there since ``gain`` is rounded up.
-    cdef int first_rung = min(SCORE_MAX + 1 - gain, <int> SCORE_MAX)
+    # With MostAllocated, the Pod would bring the mean usage of a higher bucket above 100 %. The 1 is there since ``gain`` is rounded up.
+    cdef int first_bucket = min(SCORE_MAX + 1 - gain, <int> SCORE_MAX)
     cdef Py_ssize_t number
     cdef Cursor *cursor
-    for number in range(LADDER_COUNT):
+    for number in range(ARRAYS_PER_KIND):
         cursor = &index.cursors[index.cursor_count]
         cursor.kind = kind
-        cursor.ladder = &kind.ladders[number]
-        cursor.lowest_ceiling = 1 + gain * query.allocation_weight
+        cursor.bucket_array = &kind.bucket_arrays[number]
+        cursor.lowest_bound = 1 + gain * query.allocation_weight
         if query.balance_count:
-            cursor.lowest_ceiling += balance_ceiling(cursor.ladder, pod_skew, query.scores_change) * query.balance_weight
-        cursor.rung = first_rung + 1
+            cursor.lowest_bound += balance_bound(cursor.bucket_array, pod_skew, query.scores_change) * query.balance_weight
+        cursor.bucket = first_bucket + 1
         descend(index, cursor)
-        index.cursor_count += cursor.rung != NO_RUNG  # otherwise the next ladder reuses this cursor
+        index.cursor_count += cursor.bucket != NO_BUCKET  # otherwise the next bucket array reuses this cursor
 
 
 cdef inline void descend(ScoreIndex index, Cursor *cursor) noexcept nogil:
-    """Move a cursor down to the next rung on which the Pod may fit."""
-    cdef int rung = rung_below(cursor.ladder, cursor.rung)
-    while rung != NO_RUNG and not may_fit(&cursor.ladder.rungs[rung], cursor.kind):
-        rung = rung_below(cursor.ladder, rung)
-    cursor.rung = rung
-    cursor.ceiling = 0 if rung == NO_RUNG else cursor.lowest_ceiling + rung * index.query.allocation_weight
+    """Move a cursor down to the next bucket in which the Pod may fit."""
+    cdef int bucket = bucket_below(cursor.bucket_array, cursor.bucket)
+    while bucket != NO_BUCKET and not may_fit(&cursor.bucket_array.buckets[bucket], cursor.kind):
+        bucket = bucket_below(cursor.bucket_array, bucket)
+    cursor.bucket = bucket
+    cursor.upper_bound = 0 if bucket == NO_BUCKET else cursor.lowest_bound + bucket * index.query.allocation_weight
 
 
-cdef inline int rung_below(const Ladder *ladder, int rung) noexcept nogil:
-    """Return the highest occupied rung below a number, or NO_RUNG."""
-    cdef uint64_t lower = ladder.occupied[rung >> 6] & ((<uint64_t> 1 << (rung & 63)) - 1)
+cdef inline int bucket_below(const BucketArray *bucket_array, int bucket) noexcept nogil:
+    """Return the highest occupied bucket below a number, or NO_BUCKET."""
+    cdef uint64_t lower = bucket_array.occupied[bucket >> 6] & ((<uint64_t> 1 << (bucket & 63)) - 1)
     if lower:
-        return (rung | 63) - leading_zeros(lower)
-    if rung >= 64 and ladder.occupied[0]:
-        return 63 - leading_zeros(ladder.occupied[0])
-    return NO_RUNG
+        return (bucket | 63) - leading_zeros(lower)
+    if bucket >= 64 and bucket_array.occupied[0]:
+        return 63 - leading_zeros(bucket_array.occupied[0])
+    return NO_BUCKET
 
 
-cdef inline bint may_fit(const Rung *rung, const NodeKind *kind) noexcept nogil:
-    """Return False if the Pod surely fits on no node of a rung."""
+cdef inline bint may_fit(const Bucket *bucket, const NodeKind *kind) noexcept nogil:
+    """Return False if the Pod surely fits on no node of a bucket."""
     cdef Py_ssize_t resource
     cdef bint has_room = True
     for resource in range(BOUNDED_RESOURCES):  # both numbers are 0 for a resource that the trace lacks
-        has_room &= rung.least_used[resource] <= kind.used_max[resource]
+        has_room &= bucket.least_used[resource] <= kind.used_max[resource]
     return has_room
 
 
-cdef bint score_rungs(ScoreIndex index, const uint64_t *allowed_B) noexcept nogil:
-    """Score each rung whose ceiling reaches the best total. Return False instead once that would cost more than a full pass."""
+cdef bint score_buckets(ScoreIndex index, const uint64_t *allowed_B) noexcept nogil:
+    """Score each bucket whose upper bound reaches the best total. Return False instead once that would cost more than a full pass."""
     cdef Cursor *cursor
-    cdef Rung *rung
+    cdef Bucket *bucket
     while index.cursor_count:
         cursor = highest_cursor(index)
-        if cursor.ceiling < index.best_total:
+        if cursor.upper_bound < index.best_total:
             break
-        rung = &cursor.ladder.rungs[cursor.rung]
-        index.cost += RUNG_COST + index.cursor_count + rung.count * index.row_cost
+        bucket = &cursor.bucket_array.buckets[cursor.bucket]
+        index.cost += BUCKET_COST + index.cursor_count + bucket.count * index.row_cost
         if index.cost > pass_cost(index):
             return False
-        if cursor.ladder != &cursor.kind.ladders[<int> EMPTY]:
-            score_rung(index, cursor.kind, rung, allowed_B)
+        if cursor.bucket_array != &cursor.kind.bucket_arrays[<int> EMPTY]:
+            score_bucket(index, cursor.kind, bucket, allowed_B)
         elif overlap(cursor.kind.empty_B, allowed_B, index.nodes.block_count):
-            score_rung(index, cursor.kind, rung, NULL)
+            score_bucket(index, cursor.kind, bucket, NULL)
         descend(index, cursor)
     return True
 
@@ -338,50 +340,50 @@ cdef bint score_rungs(ScoreIndex index, const uint64_t *allowed_B) noexcept nogi
 cdef inline Cursor *highest_cursor(ScoreIndex index) noexcept nogil:
     cdef Py_ssize_t number
     cdef Py_ssize_t highest = 0
-    cdef int64_t ceiling = index.cursors[0].ceiling
+    cdef int64_t upper_bound = index.cursors[0].upper_bound
     for number in range(1, index.cursor_count):
-        highest = number if index.cursors[number].ceiling > ceiling else highest
-        ceiling = max(ceiling, index.cursors[number].ceiling)
+        highest = number if index.cursors[number].upper_bound > upper_bound else highest
+        upper_bound = max(upper_bound, index.cursors[number].upper_bound)
     return &index.cursors[highest]
 
 
-cdef void score_rung(ScoreIndex index, const NodeKind *kind, Rung *rung, const uint64_t *allowed_B) noexcept nogil:
-    """Run the kernel on a rung, and keep its best rows. ``allowed_B`` is NULL for the rung that stands for the empty nodes."""
+cdef void score_bucket(ScoreIndex index, const NodeKind *kind, Bucket *bucket, const uint64_t *allowed_B) noexcept nogil:
+    """Run the kernel on a bucket, and keep its best rows. ``allowed_B`` is NULL for the bucket that stands for the empty nodes."""
     cdef TermCopy copy
     cdef Py_ssize_t block
-    cdef Py_ssize_t end = padded(rung.count)
+    cdef Py_ssize_t end = padded(bucket.count)
     cdef uint64_t fitting = 0
     for copy in index.terms[: index.term_count]:
         copy.term.allocatable = kind.allocatable + copy.resource * kind.size
         copy.term.unit = kind.unit + copy.resource * kind.size
-        copy.term.used = rung.used + copy.resource * rung.capacity
-        copy.term.free = rung.free + copy.resource * rung.capacity
-    index.query.base = rung.base
+        copy.term.used = bucket.used + copy.resource * bucket.capacity
+        copy.term.free = bucket.free + copy.resource * bucket.capacity
+    index.query.base = bucket.base
     index.kernels.totals(&index.query, &index.totals, 0, end)
     for block in range((end + BLOCK_ROWS - 1) // BLOCK_ROWS):
         fitting |= index.totals.fits[block]
         if index.totals.highest[block] >= index.best_total:
-            keep_best(index, rung, block, allowed_B)
+            keep_best(index, bucket, block, allowed_B)
     memset(index.totals.values, 0, end * sizeof(int32_t))  # the kernel takes the maximum of whole blocks, also beyond ``end``
-    # When Pods are packed, all nodes of a rung are often nearly full in one resource. Exact minima let later searches skip that rung.
-    if not fitting and rung.has_lost_node:
-        find_least_used(rung, index.nodes.resource_count)
-        index.cost += rung.count
+    # When Pods are packed, all nodes of a bucket are often nearly full in one resource. Exact minima let later searches skip that bucket.
+    if not fitting and bucket.has_lost_node:
+        find_least_used(bucket, index.nodes.resource_count)
+        index.cost += bucket.count
 
 
-cdef inline void keep_best(ScoreIndex index, const Rung *rung, Py_ssize_t block, const uint64_t *allowed_B) noexcept nogil:
-    """Add those slots of a block to ``ties`` that reach the best total. A higher total replaces the earlier ties."""
+cdef inline void keep_best(ScoreIndex index, const Bucket *bucket, Py_ssize_t block, const uint64_t *allowed_B) noexcept nogil:
+    """Add those nodes of a block to ``ties`` that reach the best total. A higher total replaces the earlier ties."""
     cdef const int32_t *totals = index.totals.values
-    cdef Py_ssize_t slot
-    cdef Py_ssize_t end = min((block + 1) * BLOCK_ROWS, <Py_ssize_t> rung.count)
-    index.cost += (end - block * BLOCK_ROWS) * SLOT_COST
-    for slot in range(block * BLOCK_ROWS, end):
-        if totals[slot] < index.best_total or (allowed_B != NULL and not has_row(allowed_B, rung.rows[slot])):
+    cdef Py_ssize_t offset
+    cdef Py_ssize_t end = min((block + 1) * BLOCK_ROWS, <Py_ssize_t> bucket.count)
+    index.cost += (end - block * BLOCK_ROWS) * COMPARISON_COST
+    for offset in range(block * BLOCK_ROWS, end):
+        if totals[offset] < index.best_total or (allowed_B != NULL and not has_row(allowed_B, bucket.rows[offset])):
             continue
-        if totals[slot] > index.best_total:
-            index.best_total = totals[slot]
+        if totals[offset] > index.best_total:
+            index.best_total = totals[offset]
             index.tie_count = 0
-        index.ties[index.tie_count] = rung.rows[slot] if allowed_B != NULL else ~rung.rows[slot]
+        index.ties[index.tie_count] = bucket.rows[offset] if allowed_B != NULL else ~bucket.rows[offset]
         index.tie_count += 1
 
 

@@ -4,6 +4,7 @@
 # it fits. The Pods of a job are equal, and the run has no nominations, node sampling or shared GPUs (studies/replay/arrays/topologies.py).
 #
 # A set of rows (suffix ``_B``) has one word for each *block* of 64 rows. An array in ``_D`` has an entry per domain.
+# A row is a node's index.
 
 
 cdef bint place_segments(Placer placer, Shape *shape, Py_ssize_t first_pod, Py_ssize_t size, bint has_limits) except -1 nogil:
@@ -41,7 +42,7 @@ cdef int count_room(Placer placer, const Shape *shape, const Topology *topology,
         rows = placer.fitting_B[block]
         while rows:
             row = take_row(&rows, block)  # removes the first row from the set
-            count = copies_on_row(placer.nodes, placer.nodes.room_on(row, plane_now(shape.info)), shape.request_C, INT32_MAX)
+            count = copies_on_row(placer.nodes, placer.nodes.room_on(row, table_now(shape.info)), shape.request_C, INT32_MAX)
             if has_limits and placer.limit_N[row] < size:
                 count = min(count, placer.limit_N[row])
             domain_D[topology.domain_N[row]].room += count

@@ -8,7 +8,8 @@
 # the scheduler has received, to ``unit.status``, the newest. A status's ``counts`` stand for the message "0/N nodes are available: ...".
 #
 # ``unit.pod`` is the index of a unit's first Pod in the trace, and ``unit.number`` that of its attempt in the log. Arrays in ``_P`` have an
-# entry per Pod, and in ``_N`` per row. The *feed* submits the jobs of the trace, and a *batch queue* may decide when each starts.
+# entry per Pod, and in ``_N`` per row. ``Feed`` creates the Pods of each job, unless a batch queue holds the job back.
+# A unit is a gang, or one Pod of any other job. A row is a node's index.
 
 
 @cython.final
@@ -178,7 +179,7 @@ cdef class Store:
         self.log.write(unit, READY_NS, self.instant.now_ns)
 
     cdef inline int end(self, Unit *unit, int state) except -1 nogil:
-        """End an attempt, unless it has ended. The feed hears of that before the watch delivers it, which frees the record."""
+        """End an attempt, unless it has ended. The feed is told of that before the watch delivers it, which frees the record."""
         if has_ended(unit):
             return 0
         if unit.gang != NULL and not has_ended(unit.gang):  # the first of its members to end decides how a gang ends
@@ -238,7 +239,7 @@ cdef class Store:
                 return
         require(unit.number != FREED, "a unit is freed twice")
         require(has_ended(unit), "a unit is freed before its end")
-        require(not unit.is_working and not unit.exit_ticket, "a unit is freed while its kubelet runs it")
+        require(not unit.is_working and not unit.exit_serial, "a unit is freed while its kubelet runs it")
         cdef Unit *member
         while unit != NULL:
             require(not unit.is_in_cohort and unit.nominated_row == NO_ROW, "a unit is freed while the scheduler holds it")

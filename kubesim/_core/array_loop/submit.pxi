@@ -148,7 +148,7 @@ cdef inline int begin_reading(ReplayCalls replay) except -1:
 
 
 cdef inline OpenLoop idle_run(ReplayCalls replay):
-    """Return the run of a replay that takes jobs. Raises RuntimeError unless the caller may change it now."""
+    """Return the open run of a replay. Raises RuntimeError unless the caller may change it now."""
     if replay.open_run is None:
         raise RuntimeError("only a replay with decisions=None takes jobs; with other decisions, call step")
     check_unused(replay)
@@ -205,7 +205,7 @@ cdef class ReplayCalls:
     """
 
     cdef readonly object _run
-    cdef OpenLoop open_run      # the same run if it takes jobs, else None
+    cdef OpenLoop open_run      # the same run if it is an open run, else None
     cdef PyThreadState *caller  # the thread whose call has yet to return, or NULL
 
     def _kubesim_hold(self, run):
@@ -261,7 +261,7 @@ cdef class ReplayCalls:
         The arguments are the columns of a table of jobs, and None is an empty cell. ``arrival`` defaults to ``time``.
 
         Raises:
-            ValueError: For a bad value, or an arrival that has passed. The run goes on unchanged.
+            ValueError: For a bad value, or an arrival that has passed. The run stays unchanged.
         """
         cdef OpenLoop run = idle_run(self)
         cdef int64_t job[<int> JOB_FIELD_COUNT]

@@ -22,12 +22,12 @@ cdef class TraceView:
     cdef object trace
     cdef list arrays  # keeps the memory of the columns alive
     cdef Py_ssize_t job_count, pod_count, resource_count
-    cdef Py_ssize_t pod_capacity  # more than ``pod_count`` in a run that takes jobs
+    cdef Py_ssize_t pod_capacity  # more than ``pod_count`` in an open run
     cdef Column arrival_ns_J     # ascending
     cdef Column duration_ns_J    # negative if the job never ends
     cdef Column time_limit_ns_J  # negative if it has none
     cdef Column template_J       # the index of its Pod template
-    cdef Column owner_J          # set only in a run that takes jobs
+    cdef Column owner_J          # set only in an open run
     cdef Column requests_PR
     cdef bint has_single_pods    # whether each job has one Pod. The next four columns are then not set
     cdef Column size_J           # its number of Pods

@@ -3,8 +3,8 @@
 # A write joins the batch that is in transit, and starts one only if there is none. So a write that changes nothing for the scheduler,
 # such as the start of a Pod, still matters: a Pod that is created half a millisecond later is delivered with it, and waits half as long.
 #
-# A write is first *published*, then *sent* within the same instant (value of the clock), and *delivered* with its batch. With a latency of
-# 1 ms, writes at 0 and 0.5 ms both arrive at 1 ms, and one at 1.2 ms arrives at 2.2 ms.
+# ``publish`` queues a write, ``send`` puts it in transit within the same instant (value of the clock), and it arrives with its batch. With
+# a latency of 1 ms, writes at 0 and 0.5 ms both arrive at 1 ms, and one at 1.2 ms arrives at 2.2 ms.
 
 cdef enum:  # the changes of a ``Write``
     CREATED, STATUS_UPDATED, BOUND, STARTED, READINESS_CHANGED, ENDED
@@ -31,7 +31,7 @@ cdef class Watch:
         self.sends_at_once = plan.latency_ns != 0
 
     def __dealloc__(self):
-        PyMem_RawFree(self.writes.block)
+        PyMem_RawFree(self.writes.buffer)
 
     cdef inline int publish(self, int change, Unit *unit) except -1 nogil:
         """Add a write, which is sent after the events that are due already."""

@@ -9,7 +9,7 @@ Jobs and Pods are identified by their index in the trace, and a node by its *row
 - A *gang* is a job whose Pods must start together.
 - A *unit* is what starts at once: a whole gang, or one Pod of any other job. It is identified by its first Pod, which is also its largest.
 - A *partition* is the nodes that a group of jobs may use, such as a pool that they select.
-- A *decision* is one pass over the queue, which starts or suspends some units.
+- A *decision* is one pass over the queue, which starts or suspends some units. A unit that does not fit in it is blocked.
 - A *check* is a dry run of the scheduler that only confirms what comparing resource amounts has found. A job that fails one is *refused*.
 - A *trial* is a dry run that decides whether a unit fits: for a refused job, or for a gang of unequal Pods.
 
@@ -30,8 +30,8 @@ first job (owner_heads.pyx). conservative.pyx keeps a reservation for each unit.
 and ``FinalRoom`` tells which units can never start.
 
 Indexes spare a decision most nodes: ``TimelineSearch`` and ``DomainSearch`` stand in for the searches of ``Timeline``, and ``SparsePlan``
-for ``Plan``. ``LastingMisfits`` spares that plan most waiting jobs. They serve both loops of a replay. The *plain search* without them is
-their reference in tests/property/studies/test_queue_indexes.py and tests/property/queues/test_topologies.py.
+for ``Plan``. ``BlockedJobs`` spares that plan most waiting jobs. They serve both loops of a replay. The search without any of them is their
+reference in tests/property/studies/test_queue_indexes.py and tests/property/queues/test_topologies.py.
 
 ``kubesim.studies.replay.batch`` builds its inputs. The reference implementation is tests/studies/textbook.py, and
 tests/property/test_queue_guarantees.py checks what the queues promise.

@@ -1,12 +1,12 @@
 """The strategy of an ``Allocator``: a user's function says how many Pods each job has, and on which nodes.
 
-The batch queue's ``Dispatcher`` asks this strategy what to start and suspend. It does so in *decisions*, of three steps each:
+The batch queue's ``Dispatcher`` asks this strategy what to start and suspend. Each *decision* has three phases:
 
-1. ``begin`` shows the function the jobs that wait or run. Its answer has an *entry* for each, such as 4 (Pods) or a list of nodes.
+1. ``begin`` shows the function the jobs that wait or run. For each, it returns a number of Pods or a list of nodes.
 2. ``plan`` checks the whole answer on ``scratch_NC``, a copy of the free resources, and chooses any nodes that the answer leaves open.
-3. ``next_action`` suspends all running jobs that the answer changes (the *victims*), and only then starts jobs. So two may swap nodes.
+3. ``next_action`` suspends all running jobs that the answer changes, and only then starts jobs. So two may swap nodes.
 
-A job's *nominal size* is its number of Pods in the trace. To grow beyond that, it borrows *spare* Pods of the ``ElasticTrace``.
+To grow beyond the number of Pods that it has in the trace, a job borrows from the unused Pods at the end of the ``ElasticTrace``.
 
 All Pods of a job start and stop together, so each job is one unit. A node's *row* is its index. The suffix of an array's name gives its
 dimensions: J jobs, Q the jobs of a decision, P Pods, N nodes, R resources, C resource columns, M distinct sets of allowed nodes. ENDLESS is
@@ -34,7 +34,7 @@ cdef object frombuffer = np.frombuffer, INT64 = np.dtype(np.int64)
 
 @cython.final
 cdef class Changes:
-    """What an allocator's answer changes. A running job that gets other nodes or another size is a victim, and is also to start."""
+    """What an allocator's answer changes. A running job that gets other nodes or another size is suspended, and starts again."""
 
     cdef list victims      # the units to suspend
     cdef list rejections   # the jobs to end
@@ -339,14 +339,14 @@ cdef class AllocatingStrategy(Strategy):
         ``claim`` and ``pack`` subtract each job from ``scratch_NC``, so a job sees only the room that those before it have left.
         """
         cdef Py_ssize_t job
-        cdef Py_ssize_t misfit  # the position in its job of the first Pod that does not fit
+        cdef Py_ssize_t position  # the position in its job of the first Pod that does not fit
         if changes.with_rows or changes.with_counts:
             self.free_room_of(changes.victims + [self.jobs.first_pod_J[job] for job in changes.rejections if self.rows_J[job]])
         for job, rows in changes.with_rows:
-            misfit = self.claim(job, rows)
-            if misfit < len(rows):
-                problem = "has no room for it" if self.allowed_N(job)[rows[misfit]] else "does not take it"
-                raise self.refusal(job, f"gets {self.names[rows[misfit]]} for its Pod {misfit}, but that node {problem}")
+            position = self.claim(job, rows)
+            if position < len(rows):
+                problem = "has no room for it" if self.allowed_N(job)[rows[position]] else "does not take it"
+                raise self.refusal(job, f"gets {self.names[rows[position]]} for its Pod {position}, but that node {problem}")
         return changes.with_rows + [(job, self.pack(job, count)) for job, count in changes.with_counts]
 
     cdef int free_room_of(self, list victims) except -1:
@@ -411,7 +411,7 @@ cdef class AllocatingStrategy(Strategy):
         return best
 
     cdef inline UnitRequest request_of(self, Py_ssize_t job, Py_ssize_t index) noexcept:
-        """Return the request of one Pod of a job. A Pod beyond its nominal size is like its first."""
+        """Return the request of one Pod of a job. A Pod beyond its size in the trace is like its first."""
         cdef Py_ssize_t unit = self.jobs.first_pod_J[job]
         cdef Py_ssize_t pod = unit + index if index < self.progress.nominal_size_J[job] else unit
         return self.resources.request_like(unit, pod)

@@ -1,6 +1,6 @@
 # A set of small integers, such as the jobs that wait in a batch queue, whose members can be listed in ascending order.
 #
-# Each member is a bit in ``words``. Each word that is not 0 is a bit in ``summary``, so a search passes 4,096 absent numbers in one step.
+# Each member is a bit in ``words``. Each word that is not 0 is a bit in ``summary``, so a search passes 4,096 absent numbers at once.
 # The owner of a set frees its ``words`` with ``PyMem_Free``.
 from libc.stdint cimport uint64_t
 

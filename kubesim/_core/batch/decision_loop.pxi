@@ -2,7 +2,7 @@
 #
 # For example, a job arrives while the queue is IDLE. ``wake`` requests a decision, and a step is DUE. That step makes the queue DECIDING,
 # and releases a unit. The next step is DELAYED while the scheduler binds that unit. If another job arrives meanwhile, its request waits:
-# the delayed step finishes the decision, and only then does a new one begin.
+# the delayed step finishes the decision, and only then does a new one begin. A unit is a gang, or one Pod of any other job.
 
 cdef enum:
     # The priority of a decision's steps in the event loop. They run after the other events of the same time, including deadlines.

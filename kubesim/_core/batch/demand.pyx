@@ -1,11 +1,11 @@
 """List the jobs of a batch queue that wait only for nodes, so that a node autoscaler can be shown what to add nodes for.
 
-``units`` goes through the queue in order, and subtracts each unit's requests from the *room*: what is free now, plus the *headroom* that
-the autoscaler's pools may still add. It leaves out a unit that its owner's quota holds back or that can never start, since new nodes
-would not help. It also stops listing units once the room is used up, which keeps the autoscaler's work independent of the queue's length.
+``units`` goes through the queue in order, and subtracts each unit's requests from the available capacity: what is free now, plus what the
+autoscaler's pools may still add. It leaves out a unit that its owner's quota holds back or that can never start, since new nodes would not
+help. It also stops once that capacity is used up, which keeps the autoscaler's work independent of the queue's length.
 
-Jobs that can use the same nodes and pools are of one *kind*, and each kind has its own room. The suffix of an array's name gives its
-dimensions: J jobs, P Pods, K kinds, R resources.
+Jobs that can use the same nodes and pools share a row of ``room_KR``, which ``kind_J`` selects. The suffix of an array's name gives its
+dimensions: J jobs, P Pods, K such kinds of job, R resources. A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython

@@ -1,6 +1,6 @@
 """What a batch queue derives from the Pods of each job. Each class is a ``Derivation``, which a ``JobIntake`` (intake.pyx) runs.
 
-Array suffixes: J jobs, R resources, X the columns of a size or a shape.
+Array suffixes: J jobs, R resources, X the columns of a size (summaries.pxd) or of a shape (``Shapes``).
 """
 
 cimport cython

@@ -1,4 +1,5 @@
 # Carry out a strategy's actions: start, suspend or reject units. dispatcher.pyx includes this file.
+# A unit is a gang, or one Pod of any other job.
 
 
 @cython.final

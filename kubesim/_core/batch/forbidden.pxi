@@ -3,7 +3,8 @@
 # Such a unit has pending Pods. The scheduler knows neither the queue's order nor the quotas, and would keep undoing the work of a queue
 # that suspends. So it may neither place those Pods nor preempt for them, and the queue takes the unit back once it has a chance.
 #
-# A *change* is an event that the queue has not caused: a job arrives, a Pod ends other than by suspension, or the nodes change.
+# ``change_count`` counts the events that the queue has not caused: a job arrives, a Pod ends other than by suspension, or the nodes change.
+# A unit is a gang, or one Pod of any other job.
 
 
 @cython.final

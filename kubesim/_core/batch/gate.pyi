@@ -1,5 +1,3 @@
-"""Type stubs for gate.pyx, which holds back the jobs of a replayed trace until their owner's quota admits them."""
-
 from kubesim._core.batch.orders.order import Order
 from kubesim._core.replay.feed import JobFeed
 

@@ -1,6 +1,6 @@
 # Declarations for in_order.pyx, the strategy of a batch queue that goes through the waiting jobs in order and starts those that fit.
 # A *decision* is one such pass. In a stepped replay, the user may instead choose the one job that it starts.
-# A unit is *blocked* if it does not fit. Array suffixes: J jobs, N nodes, S shapes.
+# Array suffixes: J jobs, N nodes, S shapes. A unit is a gang, or one Pod of any other job.
 from libc.stdint cimport int64_t
 
 from kubesim._core.batch.jobs cimport WAITING
@@ -10,11 +10,11 @@ from kubesim._core.batch.reservations.backfill cimport EasyReservation
 from kubesim._core.batch.reservations.forecast cimport Forecast
 from kubesim._core.batch.reservations.owner_heads cimport OwnerHeads
 from kubesim._core.batch.scan cimport QueueScan
-from kubesim._core.batch.strategy cimport FINISH, REPEAT, Action, Misfits, Strategy
+from kubesim._core.batch.strategy cimport FINISH, REPEAT, Action, BlockedShapes, Strategy
 
 cdef enum Phase:  # of a decision
     SCANNING       # going through the queue
-    TRYING_CHOICE  # about to start the job that the user chose; if it cannot start, the scan goes on
+    TRYING_CHOICE  # about to start the job that the user chose; if it cannot start, the scan continues
     IN_CHOICE      # some units of that job have started, so the decision ends with it
     OVER
 
@@ -30,7 +30,7 @@ cdef class InOrderStrategy(Strategy):
     cdef EasyReservation easy           # None without EASY backfilling
     cdef OwnerHeads heads               # None unless there are quotas too
     cdef bint keeps_reservations        # whether this is the subclass in conservative.pyx
-    cdef Misfits misfits
+    cdef BlockedShapes blocked_shapes
     cdef Quota quota                    # None without quotas; a job is charged while it has a Pod
     cdef bint blocking                  # the first blocked unit ends the decision
     cdef FinalRoom final
@@ -46,7 +46,7 @@ cdef class InOrderStrategy(Strategy):
     cdef int64_t scanned_ns             # when the scan last began at the front
     cdef Py_ssize_t job                 # the job whose units are being tried, or -1 between two jobs
     cdef Py_ssize_t next_pod            # the units of ``job`` before this Pod have been tried
-    cdef Py_ssize_t first_blocked       # the first unit that could not start, unless it never can; or -1
+    cdef Py_ssize_t first_blocked       # the first unit that did not fit, unless it never can; or -1
     cdef Py_ssize_t first_skipped       # the first before that one that can never start, or -1
     cdef tuple checked                  # the last ``first_reservation`` that has passed its check, or None
 

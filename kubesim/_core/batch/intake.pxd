@@ -13,7 +13,7 @@ cdef class Derivation:
 
 cdef class JobIntake:
     cdef JobRange all_jobs
-    cdef list derivations  # None unless the run takes jobs, like the two arrays
+    cdef list derivations  # None unless the run is open, like the two arrays
     cdef const int64_t[::1] first_pod_J, size_J
 
     cpdef int follow(self, Derivation derivation) except -1

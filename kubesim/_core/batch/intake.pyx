@@ -1,6 +1,6 @@
 """``JobIntake``: fill the arrays that a batch queue derives from the jobs of a trace, such as their priorities and their demands for quota.
 
-A ``Derivation`` computes such an array for a range of jobs. Every replay runs it once, for the whole trace. In a run that takes jobs, that
+A ``Derivation`` computes such an array for a range of jobs. Every replay runs it once, for the whole trace. In an open run, that
 trace is mostly spare room, so the derivation runs again for each job that arrives. studies/replay/batch/intake.py creates the arrays.
 
 Array suffixes: J jobs, P Pods, T Pod templates, O owners, R the trace's resources, X the resources that a caller asks for.

@@ -1,5 +1,5 @@
 # Declarations for jobs.pyx, which has the state of each job and unit of a batch queue.
-# The suffix of an array's name gives its length: J jobs, P Pods.
+# The suffix of an array's name gives its length: J jobs, P Pods. A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 

@@ -3,6 +3,7 @@
 jobs.pxd lists the states of a unit, and explains the fields. How much work a unit has done is in the replay's ``Progress``.
 
 The suffix of an array's name gives its length: J jobs, P Pods, Q the jobs that a caller asks about. ENDLESS is an infinite time.
+A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython

@@ -1,11 +1,12 @@
 # Detect a queue that keeps deciding although no job makes progress, so that its replay still ends. dispatcher.pyx includes this file.
+# A unit is a gang, or one Pod of any other job.
 #
 # There are three such cases, each with its limit:
 
 cdef enum:
-    NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
-    IDLE_INTERVALS_MAX = 1000  # after this many *idle* intervals, with no change and no end in sight, the intervals cannot prolong a run
-    RESTARTS_MAX = 10  # after this many *restarts* (decisions that suspend, and then find the scheduler late), the scheduler gets more time
+    NO_PROGRESS_MAX = 10_000   # the limit on consecutive suspensions of units that have made no progress
+    IDLE_INTERVALS_MAX = 1000  # after so many intervals without an event or an expected end, the intervals no longer prolong a run
+    RESTARTS_MAX = 10          # after so many decisions that suspend and then find the scheduler late, the scheduler gets more time
 
 
 @cython.final
@@ -17,8 +18,8 @@ cdef class LivelockGuard:
     cdef bint decides_unprompted       # with an interval or an allocator, decisions recur although no job arrives or ends
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
     cdef bint has_suspended            # the current decision has suspended a unit
-    cdef Py_ssize_t restart_count      # the restarts since the last change (see forbidden.pxi) or timer
-    cdef Py_ssize_t idle_count         # consecutive idle intervals
+    cdef Py_ssize_t restart_count      # the decisions that a late scheduler has cut short since the last external event or timer
+    cdef Py_ssize_t idle_count         # consecutive intervals without an event or an expected end
 
     def __init__(self, JobFeed player not None, Strategy strategy not None, int64_t interval_ns, bint is_polled):
         self.player = player
@@ -65,7 +66,7 @@ cdef class LivelockGuard:
         """Count an interval, and return whether later ones can no longer bring the end of a unit nearer.
 
         A running unit that should end may be stuck: on a node without power, or at a speed of 0. Another decision may still start or
-        suspend other units, so the queue goes on for a while, unless no node takes Pods.
+        suspend other units, so the queue continues for a while, unless no node takes Pods.
         """
         cdef Py_ssize_t row
         cdef Progress progress = self.jobs.progress

@@ -1,8 +1,8 @@
 """``PolledQueue``: the interface through which the array loop, the compiled fast path of replays, runs a batch queue.
 
-A *step* is one action of the queue, such as starting a job. Other replays notify the queue through Python callbacks, and run its steps as
-events of the simulation, which takes about seven Python calls per job. The array loop calls the queue in C instead, and polls
-``is_step_due`` to learn when to run a step.
+Each call of ``step`` carries out one action of the queue, such as starting a job. Other replays notify the queue through Python callbacks,
+and run its steps as events of the simulation, which takes about seven Python calls per job. The array loop calls the queue in C instead,
+and polls ``is_step_due`` to learn when to run a step.
 """
 
 

@@ -1,8 +1,3 @@
-"""Type stubs for the resource quotas of job owners in a batch queue. quota.pyx has the documentation.
-
-The suffix of an array names its dimensions: J jobs, O owners, K limited resources.
-"""
-
 import numpy as np
 from numpy.typing import NDArray
 

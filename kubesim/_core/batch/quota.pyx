@@ -1,6 +1,6 @@
 """Track how much of its resource quota each job owner has left, for the batch queue that is used when a job trace is replayed.
 
-All owners form one *cohort*, as in Kueue: with ``borrowing``, an owner may exceed its quota by using what the others leave unused.
+With ``borrowing``, an owner may exceed its quota by using what the others leave unused, as if all were in one of Kueue's cohorts.
 
 The suffix of an array names its dimensions: J jobs, O owners, K limited resources.
 """
@@ -12,7 +12,7 @@ import numpy as np
 
 @cython.final
 cdef class Quota:
-    """The quotas of all owners. A job is *charged* while the requests of all its Pods count against its owner's quota.
+    """The quotas of all owners. While a job is charged to its owner, the requests of all its Pods count against that quota.
 
     ``left_OK`` is each owner's unused quota, which is negative while the owner borrows, and ``total_left_K`` is the cohort's.
     All arrays are contiguous int64.

@@ -1,5 +1,5 @@
-# Declarations for scan.pyx, a cursor over the waiting jobs that skips those that cannot start. A misfit is a job that does not fit.
-# A *scan* is one pass of a batch queue over its jobs. If owners may borrow quota, it has two *traversals*: without borrowing, then with it.
+# Declarations for scan.pyx, a cursor over the waiting jobs that skips those that cannot start.
+# If owners may borrow quota, one scan traverses the queue twice: without borrowing, and then with it.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -17,7 +17,7 @@ cdef class QueueScan:
     cdef Quota quota                 # None without quotas
     cdef bint blocking               # a job that exceeds its quota holds back its owner's later jobs
     cdef bint may_borrow             # this is the second traversal, in which jobs may borrow quota
-    cdef bint skips_misfits          # jobs that certainly do not fit are left out
+    cdef bint skips_blocked          # jobs that certainly do not fit are left out
     cdef bint skips_kept_out         # jobs that will never fit, since Pods without an end are in their way, are left out
     cdef bint knows_free             # ``job_filter`` has the present free resources
     cdef int64_t number              # counts the scans
@@ -27,6 +27,6 @@ cdef class QueueScan:
     cdef int go_back(self) except -1
     cdef Py_ssize_t next_job(self) except -2
     cdef void note_blocked(self, Py_ssize_t job) noexcept
-    cdef void skip_misfits(self) noexcept
+    cdef void skip_blocked(self) noexcept
     cdef void skip_kept_out(self) noexcept
     cdef void note_less_free(self) noexcept

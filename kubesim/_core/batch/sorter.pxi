@@ -2,7 +2,7 @@
 #
 # A user's rank function is called when a decision begins. If it has read *holdings* (values that a start changes, such as the free
 # resources), it is called again after each start. If that changes the order, the decision goes back to the front of the queue. The built-in
-# ranks by fair share act like such a function.
+# ranks by fair share act like such a function. A unit is a gang, or one Pod of any other job.
 
 from kubesim._core.batch.orders.ranking cimport HoldingSet, Ranking
 

@@ -1,7 +1,7 @@
-# Declarations for strategy.pyx. A ``Strategy`` decides which jobs of a batch queue start. In each *decision* (one pass over the queue),
-# the dispatcher asks it for one ``Action`` after another, and carries each out.
-# A *trial* is a dry run of the scheduler. The array suffixes are J jobs, N nodes, and S *shapes*: jobs with equal requests and allowed
-# nodes have the same shape.
+# A ``Strategy`` decides which jobs of a batch queue start. In each *decision* (one pass over the queue), the dispatcher asks
+# it for one ``Action`` after another, and carries each out.
+# A *trial* is a dry run of the scheduler. Jobs with equal requests and allowed nodes have the same *shape*. The array suffixes are J jobs,
+# N nodes, and S shapes. A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
@@ -57,7 +57,7 @@ cdef inline bint is_start(Action action) noexcept:
 
 
 @cython.final
-cdef class Misfits:
+cdef class BlockedShapes:
     cdef const int64_t[::1] shape_J   # equal for jobs with equal requests and allowed nodes
     cdef int64_t[::1] generation_S    # equals ``generation`` for a shape that did not fit
     cdef int64_t[::1] run_time_ns_S   # the run time for which it was tested
@@ -67,10 +67,10 @@ cdef class Misfits:
     cdef void add(self, Py_ssize_t job, int64_t run_time_ns) noexcept
 
 
-cdef inline bint is_misfit(Misfits misfits, Py_ssize_t job, int64_t run_time_ns) noexcept:
+cdef inline bint has_blocked_shape(BlockedShapes blocked_shapes, Py_ssize_t job, int64_t run_time_ns) noexcept:
     """Return whether a job's requests are known not to fit for ``run_time_ns``."""
-    cdef Py_ssize_t shape = misfits.shape_J[job]
-    return misfits.generation_S[shape] == misfits.generation and misfits.run_time_ns_S[shape] <= run_time_ns
+    cdef Py_ssize_t shape = blocked_shapes.shape_J[job]
+    return blocked_shapes.generation_S[shape] == blocked_shapes.generation and blocked_shapes.run_time_ns_S[shape] <= run_time_ns
 
 
 cdef class Strategy:

@@ -1,7 +1,7 @@
 """``Strategy``, the interface that decides which units of a batch queue start, and two helpers that its implementations use.
 
-A unit is a gang, or one Pod of any other job. ``FitTest`` tells whether one fits, and ``Misfits`` caches the requests that did not. Jobs
-with equal requests and allowed nodes have the same *shape*; the array suffixes are S shapes, J jobs and N nodes.
+A unit is a gang, or one Pod of any other job. ``FitTest`` tells whether one fits, and ``BlockedShapes`` caches the requests that did not.
+Jobs with equal requests and allowed nodes have the same *shape*; the array suffixes are S shapes, J jobs and N nodes.
 
 A *decision* is one pass over the queue. A *trial* is a dry run of the scheduler, for when amounts alone cannot tell whether a unit fits.
 A *check* is a dry run that only looks for a filter which contradicts the amounts. If it finds one, the job is *refused* until it ends: the
@@ -78,7 +78,7 @@ cdef class FitTest:
 
 
 @cython.final
-cdef class Misfits:
+cdef class BlockedShapes:
     """The requests that did not fit since ``clear``. Free resources only shrink during a pass, so equal requests need no second test."""
 
     def __init__(self, shape_J):

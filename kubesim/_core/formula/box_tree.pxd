@@ -1,14 +1,13 @@
-# Declarations for box_tree.pyx.
 cimport cython
 from libc.stdint cimport int32_t
 
 from kubesim._core.formula.structs cimport Loops, Tree
 
 
-cdef struct Fork:
+cdef struct Split:
     double limit  # higher values of the field take the second branch
     int32_t field
-    int32_t branches[2]  # each the number of a fork, or ``~number`` of a leaf
+    int32_t branches[2]  # each the number of a split, or ``~number`` of a leaf
 
 
 @cython.final
@@ -16,7 +15,7 @@ cdef class BoxTree:
     cdef Tree tree            # what a search reads
     cdef const Loops *loops
     cdef list memory          # owns the arrays
-    cdef Fork *forks          # one fewer than there are leaves
+    cdef Split *splits        # one fewer than there are leaves
     cdef int32_t root         # like a branch
     cdef int32_t *place_N     # each row's leaf times SLOTS, plus its slot
     cdef double *weight_F     # how much a field's width counts when a leaf is cut

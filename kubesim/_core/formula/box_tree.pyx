@@ -1,12 +1,12 @@
 # cython: nonecheck=False
 # The checked build turns ``nonecheck`` on, with which Cython refuses ``self.count += 1`` without the GIL.
-"""Keep rows in *leaves* of up to 64 similar ones, each with a *box* around their fields. A row's *point* is the values of all its fields.
+"""A k-d tree of rows (nodes), with a dimension for each field. A leaf has up to 64 similar rows, and their bounding box.
 
-A row descends the *forks* to its leaf. A full leaf is cut in two, at the mean of its widest field. If all its rows are equal, as empty
-nodes are, it becomes a *crowd* instead, which has one slot for any number of rows. Leaves are never joined; the tree is rebuilt.
+A full leaf is split in two, at the mean of its widest field. If all its rows are equal, as empty nodes are, it stores their fields once
+instead, for any number of rows. Leaves are never joined; the tree is rebuilt.
 
-For example, with leaves of two, rows with 8, 8 and 8 free cores form a crowd. The first gets a Pod, and has 5 left. A fork then sends
-all below 8 to a new leaf, whose box is [5, 5]. A search relies only on the boxes, so a poor cut costs time, but changes no result.
+For example, with leaves of two, rows with 8, 8 and 8 free cores share one leaf. The first gets a Pod, and has 5 left. A split then sends
+all below 8 to a new leaf, whose box is [5, 5]. A search relies only on the boxes, so a poor split costs time, but changes no result.
 """
 
 cimport cython
@@ -43,7 +43,7 @@ cdef class BoxTree:
         self.tree.leaves = <Leaf *> allocate(self.memory, self.capacity * sizeof(Leaf))
         self.tree.values = <double *> allocate(self.memory, self.capacity * field_count * SLOTS * sizeof(double))
         self.tree.boxes = <double *> allocate(self.memory, group_count * field_count * 2 * SLOTS * sizeof(double))
-        self.forks = <Fork *> allocate(self.memory, self.capacity * sizeof(Fork))
+        self.splits = <Split *> allocate(self.memory, self.capacity * sizeof(Split))
         self.place_N = <int32_t *> allocate(self.memory, row_count * sizeof(int32_t))
         self.weight_F = <double *> allocate(self.memory, field_count * sizeof(double))
         for field, weight in enumerate(weights):
@@ -92,7 +92,7 @@ cdef inline void fit_field(BoxTree boxes, Py_ssize_t leaf, Py_ssize_t field) noe
 cdef void empty_leaf(BoxTree boxes, Py_ssize_t leaf) noexcept nogil:
     cdef Py_ssize_t field
     boxes.tree.leaves[leaf].size = 0
-    boxes.tree.leaves[leaf].crowd_size = 0
+    boxes.tree.leaves[leaf].equal_count = 0
     for field in range(boxes.tree.field_count):
         low_of(boxes, leaf, field)[0] = INFINITY
         low_of(boxes, leaf, field)[SLOTS] = -INFINITY
@@ -100,10 +100,10 @@ cdef void empty_leaf(BoxTree boxes, Py_ssize_t leaf) noexcept nogil:
 
 cdef inline int32_t *descend(BoxTree boxes, int32_t *link, const double *point_F) noexcept nogil:
     """Return the branch below ``link`` that has the leaf of a point."""
-    cdef Fork *fork
+    cdef Split *split
     while link[0] >= 0:
-        fork = &boxes.forks[link[0]]
-        link = &fork.branches[point_F[fork.field] > fork.limit]
+        split = &boxes.splits[link[0]]
+        link = &split.branches[point_F[split.field] > split.limit]
     return link
 
 
@@ -117,9 +117,9 @@ cdef inline void remove(BoxTree boxes, Py_ssize_t row) noexcept nogil:
     cdef double value
     cdef Py_ssize_t field
     cdef bint was_at_end
-    if leaf.crowd_size > 1:
-        remove_row(leaf.crowd_B, row)
-        leaf.crowd_size -= 1
+    if leaf.equal_count > 1:
+        remove_row(leaf.equal_B, row)
+        leaf.equal_count -= 1
         return
     if leaf.size == 1:
         empty_leaf(boxes, number)
@@ -141,10 +141,10 @@ cdef inline bint add_below(BoxTree boxes, int32_t *link, Py_ssize_t row, const d
     """Add a row to the leaf of a branch, which may have to be cut first."""
     cdef Py_ssize_t number = ~link[0]
     cdef Py_ssize_t field
-    while boxes.tree.leaves[number].size == boxes.leaf_size_max or boxes.tree.leaves[number].crowd_size:
+    while boxes.tree.leaves[number].size == boxes.leaf_size_max or boxes.tree.leaves[number].equal_count:
         field = widest_field(boxes, number, point_F)
         if field == NO_FIELD:
-            join_crowd(boxes, number, row)
+            add_equal_row(boxes, number, row)
             return True
         if boxes.tree.leaf_count == boxes.capacity:
             return False
@@ -181,7 +181,7 @@ cdef Py_ssize_t widest_field(BoxTree boxes, Py_ssize_t number, const double *poi
     cdef Py_ssize_t field
     cdef Py_ssize_t found = NO_FIELD
     for field in range(boxes.tree.field_count):
-        if field >= boxes.scored_field_count and not boxes.tree.leaves[number].crowd_size:
+        if field >= boxes.scored_field_count and not boxes.tree.leaves[number].equal_count:
             fit_field(boxes, number, field)
         low = low_of(boxes, number, field)
         width = (max(point_F[field], low[SLOTS]) - min(point_F[field], low[0])) * boxes.weight_F[field]
@@ -191,21 +191,21 @@ cdef Py_ssize_t widest_field(BoxTree boxes, Py_ssize_t number, const double *poi
     return found
 
 
-cdef int join_crowd(BoxTree boxes, Py_ssize_t number, Py_ssize_t row) except -1 nogil:
+cdef int add_equal_row(BoxTree boxes, Py_ssize_t number, Py_ssize_t row) except -1 nogil:
     """Add a row to a leaf whose rows all equal it."""
     cdef Leaf *leaf = &boxes.tree.leaves[number]
     cdef Py_ssize_t slot
-    if leaf.crowd_B == NULL:
+    if leaf.equal_B == NULL:
         with gil:
-            leaf.crowd_B = <uint64_t *> allocate(boxes.memory, set_bytes(boxes.tree.block_count))
-    if not leaf.crowd_size:
-        clear_rows(leaf.crowd_B, boxes.tree.block_count)
+            leaf.equal_B = <uint64_t *> allocate(boxes.memory, set_bytes(boxes.tree.block_count))
+    if not leaf.equal_count:
+        clear_rows(leaf.equal_B, boxes.tree.block_count)
         for slot in range(leaf.size):
-            add_row(leaf.crowd_B, leaf.rows[slot])
-        leaf.crowd_size = leaf.size
+            add_row(leaf.equal_B, leaf.rows[slot])
+        leaf.equal_count = leaf.size
         leaf.size = 1
-    add_row(leaf.crowd_B, row)
-    leaf.crowd_size += 1
+    add_row(leaf.equal_B, row)
+    leaf.equal_count += 1
     boxes.place_N[row] = number * SLOTS
 
 
@@ -216,7 +216,7 @@ cdef double limit_of_cut(BoxTree boxes, Py_ssize_t number, Py_ssize_t field, dou
     cdef double high = max(newcomer, low_of(boxes, number, field)[SLOTS])
     cdef double total = newcomer
     cdef double value
-    if leaf.crowd_size:  # as little as possible stays on the side of the crowd
+    if leaf.equal_count:  # as little as possible stays on the side of the equal rows
         return low if newcomer > low else nextafter(high, low)
     for value in (values_of(boxes, number) + field * SLOTS)[: leaf.size]:
         total += value
@@ -225,7 +225,7 @@ cdef double limit_of_cut(BoxTree boxes, Py_ssize_t number, Py_ssize_t field, dou
 
 
 cdef void cut(BoxTree boxes, int32_t *link, Py_ssize_t field, double newcomer) noexcept nogil:
-    """Put a fork in the place of a leaf. The rows on the side of its first one stay, and the others go to a new leaf."""
+    """Put a split in the place of a leaf. The rows on the side of its first one stay, and the others go to a new leaf."""
     cdef Py_ssize_t old = ~link[0]
     cdef Py_ssize_t new = boxes.tree.leaf_count
     cdef Leaf *leaf = &boxes.tree.leaves[old]
@@ -233,17 +233,17 @@ cdef void cut(BoxTree boxes, int32_t *link, Py_ssize_t field, double newcomer) n
     cdef Py_ssize_t slot
     cdef Py_ssize_t size = leaf.size
     cdef bint side
-    cdef Fork *fork = &boxes.forks[new - 1]
-    fork.field = field
-    fork.limit = limit_of_cut(boxes, old, field, newcomer)
-    cdef bint old_side = values[field * SLOTS] > fork.limit
-    fork.branches[old_side] = ~old
-    fork.branches[not old_side] = ~new
+    cdef Split *split = &boxes.splits[new - 1]
+    split.field = field
+    split.limit = limit_of_cut(boxes, old, field, newcomer)
+    cdef bint old_side = values[field * SLOTS] > split.limit
+    split.branches[old_side] = ~old
+    split.branches[not old_side] = ~new
     link[0] = new - 1
     boxes.tree.leaf_count += 1
-    if leaf.crowd_size:
+    if leaf.equal_count:
         return
     empty_leaf(boxes, old)
     for slot in range(size):  # a row moves only to an earlier slot of the old leaf
-        side = values[field * SLOTS + slot] > fork.limit
-        append(boxes, ~fork.branches[side], leaf.rows[slot], values + slot, SLOTS)
+        side = values[field * SLOTS + slot] > split.limit
+        append(boxes, ~split.branches[side], leaf.rows[slot], values + slot, SLOTS)

@@ -3,11 +3,11 @@
 """The ``Scorer`` of every user's function. ``ScoreFunction`` (kubesim/scheduler/framework) says what is recorded.
 
 1. The function is called for the first choices, and then recorded. The formula must give the bits of one more call, or is dropped.
-2. The formula then scores in place of the function, for as long as its premises hold. Unless it compares nodes, it runs below the cache
+2. The formula then scores in place of the function, for as long as its guards hold. Unless it compares nodes, it runs below the cache
    of the base class.
 3. In the array loop, ``search`` answers most Pods from the tree, without the filter, the cache and the GIL.
 
-If a Pod fails all guards, the function is recorded again. If a formula gives NaN, the function is called, and raises any error.
+If a Pod takes a new path, the function is recorded again. If a formula gives NaN, the function is called, and raises any error.
 What relies on the mark ``per_node`` is audited: the cache of a function without a formula, and a formula that is not proven.
 """
 
@@ -30,7 +30,7 @@ cdef extern from "Python.h":
     bint PyGILState_Check() nogil
 
 cdef enum:
-    UNWATCHED_SEARCHES_MAX = 64  # see ``premises_hold``; shrinks to 2
+    UNWATCHED_SEARCHES_MAX = 64  # see ``guards_hold``; shrinks to 2
     VISIT_COST = 40  # estimated nanoseconds, apart from the scores
     TIE_COST = 2
     PACKING_COST = 1  # of a row outside the tree
@@ -54,7 +54,7 @@ cdef class FormulaScorer(CachingScorer):
     cdef TreeSearch tree
     cdef Turns turns
     cdef double work             # the estimated cost of all that the formulas have scored
-    cdef int unwatched_searches  # how many may follow without a check of the premises
+    cdef int unwatched_searches  # how many may follow without a check of the guards
 
     def __init__(self, score, ScoreInputs inputs not None):
         CachingScorer.__init__(self, score, inputs)
@@ -128,7 +128,7 @@ cdef class FormulaScorer(CachingScorer):
     cdef bint find_formula(self, const uint64_t *rows_B, Py_ssize_t count) except -1:
         """Set ``formula`` for the present Pod. Return whether the function was recorded for that."""
         self.formula = NULL
-        if self.formulas is not None and not self.formulas.premises.hold():
+        if self.formulas is not None and not self.formulas.guards.hold():
             self.pacing.note_change()
             self.score.note_change()
             self.drop_formulas()
@@ -156,7 +156,7 @@ cdef class FormulaScorer(CachingScorer):
         self.amounts = None if run is None or run.used_NC is None else RunAmounts(run, self.inputs)
 
     cdef const Formula *record(self, const uint64_t *rows_B, Py_ssize_t count) except? NULL:
-        """Add the guard of the present Pod, if possible with a score, and return that formula."""
+        """Add the path condition of the present Pod, if possible with a score, and return that formula."""
         recording = self.pass_arguments(self.score.record, rows_B, count)
         self.trusts_mark = self.is_marked and not self.score.compares_nodes
         if recording.score is not None and (recording.compares() or recording.reads_single_gpus()):
@@ -203,7 +203,7 @@ cdef class FormulaScorer(CachingScorer):
         self.tree.move(row)
 
     cdef Py_ssize_t search(self, const double *request_C, const uint64_t *allowed_B, uint64_t *best_B, Py_ssize_t *row) except -2 nogil:
-        if self.pacing.use_count < self.varied_use or not self.take_turn() or not self.premises_hold():
+        if self.pacing.use_count < self.varied_use or not self.take_turn() or not self.guards_hold():
             return NOT_SEARCHED
         cdef const Formula *formula = self.formulas.for_requests(request_C)
         if formula == NULL or not formula.has_score or (not formula.is_proven and self.choice_count + 1 >= self.next_audit):
@@ -222,17 +222,17 @@ cdef class FormulaScorer(CachingScorer):
             self.pacing.formula_count += 1
         return count
 
-    cdef inline bint premises_hold(self) except -1 nogil:
-        """Check the premises, unless this thread has run no Python code since the last check.
+    cdef inline bint guards_hold(self) except -1 nogil:
+        """Check the guards, unless this thread has run no Python code since the last check.
 
         A loop that has released the GIL calls nothing of the user's but the score. Then only a signal handler or another thread can
-        change a premise, and neither can know which choice that precedes.
+        make a guard fail, and neither can know which choice that precedes.
         """
         if self.unwatched_searches and not PyGILState_Check():
             self.unwatched_searches -= 1
             return True
         with gil:
-            self.unwatched_searches = UNWATCHED_SEARCHES_MAX if self.formulas.premises.hold() else 0
+            self.unwatched_searches = UNWATCHED_SEARCHES_MAX if self.formulas.guards.hold() else 0
         return self.unwatched_searches > 0
 
     cdef inline bint take_turn(self) noexcept nogil:

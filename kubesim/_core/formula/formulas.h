@@ -37,11 +37,11 @@ typedef struct {
     Operand result;
 } Program;
 
-/* A leaf has rows in its first `size` slots. Or it is a *crowd*: many equal rows, which share one slot. */
+/* A leaf has rows in its first `size` slots. Or it has many equal rows, which share one slot. */
 typedef struct {
     int32_t size;
-    int32_t crowd_size; /* 0 unless it is a crowd */
-    uint64_t *crowd_B;
+    int32_t equal_count; /* 0 unless equal rows share the slot */
+    uint64_t *equal_B;
     int32_t rows[SLOTS];
 } Leaf;
 
@@ -65,7 +65,7 @@ typedef struct {
 
 typedef struct {
     /* The input: */
-    const Program *score, *ceiling;
+    const Program *score, *upper_bound;
     Filter *filters; /* at least one */
     ptrdiff_t filter_count;
     const uint64_t *allowed_B;
@@ -74,7 +74,7 @@ typedef struct {
     ptrdiff_t tie_count;
     double best;
     /* Scratch space: */
-    double *ceilings; /* by leaf */
+    double *upper_bounds; /* by leaf */
     double *tops;     /* by group */
     /* The work of all searches: */
     int64_t visit_count, scored_count, tied_count;

@@ -1,4 +1,3 @@
-# Declarations for node_formulas.pyx.
 cimport cython
 from libc.stdint cimport uint64_t
 

@@ -37,7 +37,7 @@ cdef class NodeFormulas(Formulas):
         return Formulas.number_of(self, field)
 
     cdef const Formula *for_present_pod(self, const uint64_t *rows_B, Py_ssize_t count) except? NULL:
-        """Return the first formula whose guards hold for the host's present Pod and its ``count`` feasible rows; or NULL."""
+        """Return the first formula whose conditions hold for the host's present Pod and its ``count`` feasible rows; or NULL."""
         cdef Py_ssize_t number
         for number in range(self.request_count):
             fill(self.request_items + number * STEP, self.inputs.request(<ScoreColumn> self.request_columns[number]))

@@ -1,4 +1,3 @@
-# Declarations for pacing.pyx.
 cimport cython
 from libc.stdint cimport int64_t
 

@@ -1,9 +1,9 @@
-"""``Pacing`` decides when a function is worth recording. A *use* is one choice of a node, or one ranking of a queue."""
+"""``Pacing`` decides when a function is worth recording. It counts the function's uses: choices of a node, or rankings of a queue."""
 
 cimport cython
 
 cdef enum:
-    EARNING_COUNT = 256  # a formula has earned back its recording after so many uses; shrinks to 4
+    EARNING_COUNT = 256  # a formula has paid for its recording after so many uses; shrinks to 4
     SHORTEST_PAUSE = 32  # shrinks to 1
     DOUBTS_MAX = 16      # shrinks to 2
     DOUBTS_MAX_SHARE = 8
@@ -18,7 +18,7 @@ cdef class Pacing:
         self.pause = SHORTEST_PAUSE
 
     cdef void note_change(self) noexcept:
-        """Pause after a premise has failed. If that has come early, the pause is four times as long as the last."""
+        """Pause after a guard has failed. If that has come early, the pause is four times as long as the last."""
         self.pause = SHORTEST_PAUSE if self.use_count - self.paused_until >= EARNING_COUNT else 4 * self.pause
         self.paused_until = self.use_count + self.pause
         self.doubt_count = 0

@@ -1,10 +1,13 @@
-"""``PathFormulas``: run the recorded paths of a ``ScalarPlugin``'s method on the rows (nodes) of the node table.
+"""``PathFormulas``: compute a ``ScalarPlugin``'s ``filter_node`` or ``score_node`` for many nodes (rows), without a call for each.
 
-A *path* is one way through the method's branches. Its formula gives NaN for the rows that go another way, or for which it is in doubt.
-A row for which all paths give NaN is *open*, and gets a plain call. So does the first row of a new path. That call tests the formula,
-records what the path reads of the Pod and the node, and gives an *example* of its results.
+The method is recorded once for each path through its branches. A path's formula gives NaN for the nodes that take another path, and where
+floats may not give Python's result. ``evaluate`` tries the formulas in turn, and ``Evaluation.complete`` calls the method for:
 
-For example, with the new paths A and B, the rows ``A A B open A B`` need calls for the first, the third and the fourth.
+- each node for which all formulas give NaN;
+- the first node of each new path. That call tests the formula, records what the path reads of the Pod and the node, and gives a sample
+  result, from which the type of the others is taken.
+
+For example, six nodes take the paths A, A, B, none, A, B, and both paths are new. The method is called for the first, third and fourth.
 """
 
 cimport cython
@@ -22,8 +25,8 @@ import numpy as np
 from kubesim._core.scheduler.row_results import score_array
 
 cdef enum:
-    OPEN = -1
-    NO_NODE = -2  # such a row is left to the loop of plain calls too, which gives it 0
+    NO_PATH = -1  # in place of a path, for a row that needs a call
+    NO_NODE = -2  # a row without a node. The loop of calls gets it too, and gives it 0
 
 cdef object FLOAT64 = np.dtype(np.float64), INT64 = np.dtype(np.int64), empty = np.empty
 
@@ -33,12 +36,12 @@ cdef class PathFormulas(Formulas):
     """The paths of one method, for the Pods that request the same resources."""
 
     cdef bint is_constant[FORMULAS_MAX]  # whether a path returns the same object for all its rows, as each of a filter's does
-    cdef list examples                   # by path; None until it is tested
-    cdef readonly bint is_refuted        # whether a plain call has given another result than a formula
+    cdef list samples                    # by path, the result of one call; None until then
+    cdef readonly bint is_refuted        # whether a plain call has contradicted a formula
 
     def __init__(self):
         Formulas.__init__(self, is_portable=False)
-        self.examples = [None] * FORMULAS_MAX
+        self.samples = [None] * FORMULAS_MAX
 
     @property
     def is_empty(self):
@@ -49,8 +52,8 @@ cdef class PathFormulas(Formulas):
         return self.count == FORMULAS_MAX
 
     def hold(self):
-        """Return whether all that the paths have read is unchanged."""
-        return self.premises.hold()
+        """Return whether the variables and attributes that the paths have read are unchanged."""
+        return self.guards.hold()
 
     def add_path(self, recording):
         """Add a recording that has a score. Raises NotImplementedError, after which the formulas must be dropped."""
@@ -72,9 +75,9 @@ cdef class PathFormulas(Formulas):
             self.loops.run(&self.formulas[number].scalars, NULL, 0, 1)
         self.pack_fields(table, amounts, rows, rows_K)
         for number in range(self.row_count):
-            found.path_K[number] = OPEN if amounts.alive_N[rows_K[number]] else NO_NODE
+            found.path_K[number] = NO_PATH if amounts.alive_N[rows_K[number]] else NO_NODE
         for start in range(0, self.row_count, <Py_ssize_t> SLOTS):
-            found.open_count += self.evaluate_block(start, found.values_K + start, found.path_K + start)
+            found.uncovered_count += self.evaluate_block(start, found.values_K + start, found.path_K + start)
         return found
 
     cdef int pack_fields(self, table, Rows amounts, rows, const int64_t[:] rows_K) except -1:
@@ -110,35 +113,35 @@ cdef class PathFormulas(Formulas):
                     packed[index] = allocatable[row * width] - (used[row * width] if is_free else 0)
 
     cdef Py_ssize_t evaluate_block(self, Py_ssize_t start, double *values, int8_t *paths) noexcept:
-        """Try the paths in turn on up to ``SLOTS`` rows, and return how many stay open."""
-        cdef Py_ssize_t number, index, open_count = 0
+        """Try the paths in turn on up to ``SLOTS`` rows, and return how many get no result from any."""
+        cdef Py_ssize_t number, index, uncovered_count = 0
         cdef Py_ssize_t size = min(self.row_count - start, <Py_ssize_t> SLOTS)
         cdef const double *results
         for index in range(size):
-            open_count += paths[index] == OPEN
+            uncovered_count += paths[index] == NO_PATH
         for number in range(self.count):
-            if not open_count:
+            if not uncovered_count:
                 break
             results = self.loops.run(&self.formulas[number].score, self.packed + start, self.stride, size)
             for index in range(size):
-                if paths[index] == OPEN and not isnan(results[index]):
+                if paths[index] == NO_PATH and not isnan(results[index]):
                     values[index] = results[index]
                     paths[index] = <int8_t> number
-                    open_count -= 1
-        return open_count
+                    uncovered_count -= 1
+        return uncovered_count
 
 
 @cython.final
 cdef class Evaluation:
-    """What the formulas have given for K rows."""
+    """The results of the formulas for some rows. An array in ``_K`` has an entry for each of those."""
 
     cdef PathFormulas formulas
     cdef object rows
     cdef Py_ssize_t count
     cdef list memory
     cdef double *values_K
-    cdef int8_t *path_K  # the number of each row's path, or a negative one
-    cdef readonly Py_ssize_t open_count
+    cdef int8_t *path_K  # the number of each row's path, or NO_PATH or NO_NODE
+    cdef readonly Py_ssize_t uncovered_count
     cdef readonly Py_ssize_t replaced_count  # the calls that ``complete`` has saved, also if a later one has raised
 
     def __cinit__(self, PathFormulas formulas not None, rows):
@@ -149,27 +152,28 @@ cdef class Evaluation:
         self.values_K = <double *> allocate(self.memory, self.count * (sizeof(double) + 1))
         self.path_K = <int8_t *> (self.values_K + self.count)
 
-    def open_rows(self):
-        return self.rows[[index for index in range(self.count) if self.path_K[index] == OPEN]]
+    def uncovered_rows(self):
+        return self.rows[[index for index in range(self.count) if self.path_K[index] == NO_PATH]]
 
     def complete(self, call, bint is_plain_pod):
-        """Return the array that plain calls would give, and a list with a result of each type in it. ``call`` takes a list of rows.
+        """Return the array that calls for all rows would give, and a list with a result of each type in it.
 
-        For a Pod that is not plain, each path counts as new, since it may read more of that Pod than of those before.
+        ``call`` calls the method for a list of rows. ``is_plain_pod`` says that only the Pod's containers have requests. For any other Pod,
+        each path is tested again, since the method may read fields of it that the earlier Pods lacked.
         """
-        cdef list examples = self.formulas.examples if is_plain_pod else [None] * FORMULAS_MAX
+        cdef list samples = self.formulas.samples if is_plain_pod else [None] * FORMULAS_MAX
         cdef list called = []
-        cdef uint32_t used_paths = self.call_the_rest(call, examples, called)
+        cdef uint32_t used_paths = self.call_the_rest(call, samples, called)
         cdef Py_ssize_t path
-        typical = called + [examples[path] for path in range(self.formulas.count) if used_paths >> path & 1]
-        typical_K = score_array(typical)
-        results = self.values_as(typical_K.dtype)
+        results_seen = called + [samples[path] for path in range(self.formulas.count) if used_paths >> path & 1]
+        seen_K = score_array(results_seen)
+        results = self.values_as(seen_K.dtype)
         if called:
-            results[[index for index in range(self.count) if self.path_K[index] < 0]] = typical_K[: len(called)]
-        return results, typical
+            results[[index for index in range(self.count) if self.path_K[index] < 0]] = seen_K[: len(called)]
+        return results, results_seen
 
-    cdef uint32_t call_the_rest(self, call, list examples, list called) except? 0:
-        """Make the plain calls in the order of the rows, and mark those rows as open. Return a bit for each path of the other rows."""
+    cdef uint32_t call_the_rest(self, call, list samples, list called) except? 0:
+        """Make the calls in the order of the rows, and mark those rows as NO_PATH. Return a bit for each path of the other rows."""
         cdef PathFormulas formulas = self.formulas
         cdef Py_ssize_t index, path
         cdef Py_ssize_t done_count = 0
@@ -181,29 +185,29 @@ cdef class Evaluation:
             if done_count < index:
                 called += call(self.rows[done_count:index].tolist())
                 done_count = index
-                if not formulas.premises.hold():  # a path without a formula may change what the others read
+                if not formulas.guards.hold():  # a path without a formula may change what the others read
                     break
             done_count += 1
-            if examples[path] is None:
-                self.path_K[index] = OPEN
+            if samples[path] is None:
+                self.path_K[index] = NO_PATH
                 called += call([self.rows.item(index)])
-                examples[path] = called[len(called) - 1]
-                if not formulas.is_constant[path] and examples[path] != self.values_K[index]:
+                samples[path] = called[len(called) - 1]
+                if not formulas.is_constant[path] and samples[path] != self.values_K[index]:
                     formulas.is_refuted = True
                     break
                 continue
             self.replaced_count += 1
             used_paths |= <uint32_t> 1 << path
             if formulas.is_constant[path]:
-                self.values_K[index] = examples[path]
+                self.values_K[index] = samples[path]
         if done_count < self.count:
             called += call(self.rows[done_count:].tolist())
         for index in range(done_count, self.count):
-            self.path_K[index] = OPEN
+            self.path_K[index] = NO_PATH
         return used_paths
 
     cdef object values_as(self, dtype):
-        """Return the values in a new array. Those of the open rows are 0."""
+        """Return the values in a new array. Those of the rows without a path are 0."""
         cdef Py_buffer view
         cdef Py_ssize_t index
         cdef double value

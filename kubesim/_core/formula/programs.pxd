@@ -1,9 +1,8 @@
-# Declarations for programs.pyx.
-from kubesim._core.formula.premises cimport Premises
+from kubesim._core.formula.guards cimport Guards
 from kubesim._core.formula.structs cimport STEP, Instruction, Loops, Program
 
 cdef enum:
-    FORMULAS_MAX = 16  # Pods that fail the guards of so many are left to the function; shrinks to 2
+    FORMULAS_MAX = 16  # a Pod that needs a further one is left to the function; shrinks to 2
     REQUESTS_MAX = 32
 
 
@@ -16,13 +15,13 @@ cdef struct Stage:  # computes one scalar from all rows
 
 
 cdef struct Formula:
-    Program scalars  # computes all that depends only on the Pod. Its result is the guard
+    Program scalars  # computes all that depends only on the Pod. Its result is the path condition
     Stage *stages
     Py_ssize_t stage_count
-    Program late_scalars  # those that need the stages. Its result is the late guard
+    Program late_scalars  # those that need the stages. Its result is the late condition
     Program score    # these three need all scalars
     Program leading  # the first of a rank's two keys
-    Program ceiling
+    Program upper_bound
     bint has_score   # False if the function must be called for these Pods
     bint has_leading
     bint compares    # whether a row's score depends on the other rows. Only then does it have stages and late scalars
@@ -33,7 +32,7 @@ cdef struct Formula:
 cdef class Formulas:
     cdef const Loops *loops
     cdef list memory            # owns the arrays
-    cdef Premises premises      # those of all proven formulas
+    cdef Guards guards          # those of all proven formulas
     cdef Formula formulas[FORMULAS_MAX]
     cdef Py_ssize_t count
     cdef bint compares          # whether any formula does

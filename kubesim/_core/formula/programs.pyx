@@ -1,11 +1,11 @@
-"""Assemble recordings into *programs* for program_loops.h, and find the formula that serves a Pod.
+"""Assemble recordings into programs for the interpreter in program_loops.h, and find the formula that serves a Pod.
 
-Each term of a formula gets a *register*, and each operation an instruction. A formula's first program computes the *scalars*, the terms
-that depend only on the Pod, and says whether the Pod passes the guard. The score and the ceiling then read those registers, and the
-fields of up to 64 rows or boxes.
+Each term of a formula gets a register, and each operation an instruction. A formula's first program computes the terms that depend only on
+the Pod, and so are scalars. It also says whether the Pod meets the path condition, that is, takes the same branches as the recorded one.
+The programs for the score and its upper bound then read those registers, and the fields of up to 64 rows or boxes.
 
-A reduction over the rows is a *stage* between the two. For ``load - load.mean()``, one stage computes ``load`` as a further field and sums
-it, another counts the rows, and the *late scalars* divide the two.
+Each reduction over the rows runs between the two, as a ``Stage``. For ``load - load.mean()``, one stage computes ``load`` as a further
+field and sums it, another counts the rows, and the program ``late_scalars`` divides the two.
 """
 
 cimport cython
@@ -40,18 +40,18 @@ cdef list OPERATIONS = (  # in the order of their codes
 
 
 cdef class Formulas:
-    """The formulas of one function, for as long as their premises hold. A subclass writes the requests and the fields."""
+    """The formulas of one function, for as long as their guards hold. A subclass writes the requests and the fields."""
 
     def __init__(self, bint is_portable):
         self.loops = choose_loops(is_portable)
         self.memory = []
-        self.premises = Premises()
+        self.guards = Guards()
         self.fields = []
         self.requests = []
         self.request_items = <double *> allocate(self.memory, REQUESTS_MAX * STEP * sizeof(double))
 
     cdef int add(self, recording, range_of) except -1:
-        """Add the guard of a recording, and any score. With ``range_of``, as in ceilings.py, add its ceiling too.
+        """Add the path condition of a recording, and any score. With ``range_of``, as in upper_bounds.py, add its upper bound too.
 
         Raises NotImplementedError, after which the formulas must be dropped.
         """
@@ -60,10 +60,10 @@ cdef class Formulas:
         formula.has_score = recording.score is not None
         if formula.has_score:
             assembler.assemble_formula(formula, recording, range_of)
-            self.premises.extend(recording.premises)
+            self.guards.extend(recording.guards)
             self.compares |= formula.compares
         else:
-            formula.scalars = assembler.scalars_for([recording.guard], recording.guard)
+            formula.scalars = assembler.scalars_for([recording.path_condition], recording.path_condition)
         self.count += 1
 
     cdef Py_ssize_t number_of(self, tuple field) except -1:
@@ -89,7 +89,7 @@ cdef class Formulas:
                 positions[row] = row
 
     cdef const Formula *first_passed(self) noexcept nogil:
-        """Return the first formula whose guards hold, with its scalars computed; or NULL. A stage needs the rows in ``packed``."""
+        """Return the first formula whose conditions hold, with its scalars computed; or NULL. A stage needs the rows in ``packed``."""
         cdef Py_ssize_t number, stage
         cdef const Formula *formula
         for number in range(self.count):
@@ -145,23 +145,24 @@ cdef class Assembler:
         self.kept = set()
 
     cdef int assemble_formula(self, Formula *formula, recording, range_of) except -1:
-        score, ceiling = (recording.score, None) if range_of is None else recording.score_and_ceiling(range_of)
-        results = [term for term in (recording.guard, recording.late_guard, score, recording.leading, ceiling) if term is not None]
+        score, upper_bound = (recording.score, None) if range_of is None else recording.score_and_upper_bound(range_of)
+        wanted = (recording.path_condition, recording.late_condition, score, recording.leading, upper_bound)
+        results = [term for term in wanted if term is not None]
         needed = self.graph.needed_for(*results)
-        formula.scalars = self.assemble([term for term in needed if term.is_scalar and not term.compares], recording.guard)
+        formula.scalars = self.assemble([term for term in needed if term.is_scalar and not term.compares], recording.path_condition)
         formula.is_proven = recording.is_isolated
         formula.compares = recording.compares()
         if formula.compares:
             self.assemble_stages(formula, [term for term in needed if term.is_reduction])
-            formula.late_scalars = self.scalars_for(results, recording.late_guard)
+            formula.late_scalars = self.scalars_for(results, recording.late_condition)
             self.formulas.has_positions = POSITION in [term.detail for term in needed] or self.formulas.has_positions
         formula.score = self.program_for(score)
         formula.row_cost = sum([OWN_COST if term.name in OPERATIONS else NUMPY_COST for term in self.missing(score) if term.arguments])
         formula.has_leading = recording.leading is not None
         if formula.has_leading:
             formula.leading = self.program_for(recording.leading)
-        if ceiling is not None:
-            formula.ceiling = self.program_for(ceiling)
+        if upper_bound is not None:
+            formula.upper_bound = self.program_for(upper_bound)
 
     cdef int assemble_stages(self, Formula *formula, list reductions) except -1:
         cdef Stage *stage

@@ -1,4 +1,4 @@
-/* Find the best rows of a tree: score its leaves from the highest ceiling down, until no other can reach the best score.
+/* Find the best rows of a tree: score its leaves from the highest upper bound down, until no other can reach the best score.
  * A set of slots, or of a group's leaves, is one word. Arrays can be read up to the next multiple of STEP. loops_body.h includes this. */
 
 /* The set of those of the first items for which `test` holds, which is in terms of the vector `values`. It may have surplus items too. */
@@ -53,9 +53,9 @@ KERNEL void NAME(extremes)(const double *items, ptrdiff_t count, double *low, do
 }
 
 INLINE int NAME(is_allowed)(const Tree *tree, const Leaf *leaf, int slot, const uint64_t *allowed_B) {
-    if (!leaf->crowd_size) return allowed_B[leaf->rows[slot] >> 6] >> (leaf->rows[slot] & 63) & 1;
+    if (!leaf->equal_count) return allowed_B[leaf->rows[slot] >> 6] >> (leaf->rows[slot] & 63) & 1;
     for (ptrdiff_t block = 0; block < tree->block_count; block++)
-        if (leaf->crowd_B[block] & allowed_B[block]) return 1;
+        if (leaf->equal_B[block] & allowed_B[block]) return 1;
     return 0;
 }
 
@@ -99,31 +99,31 @@ KERNEL int NAME(visit)(const Tree *tree, Search *search, ptrdiff_t number) {
     }
 }
 
-/* Write the ceilings of a group's leaves, with NaN for those without room. Return the highest, or -inf. */
-INLINE double NAME(find_ceilings)(const Tree *tree, const Search *search, ptrdiff_t first, ptrdiff_t size) {
+/* Write the upper bounds of a group's leaves, with NaN for those without room. Return the highest, or -inf. */
+INLINE double NAME(find_upper_bounds)(const Tree *tree, const Search *search, ptrdiff_t first, ptrdiff_t size) {
     const double *boxes = tree->boxes + first * 2 * tree->field_count;
-    const double *found = NAME(run_program)(search->ceiling, boxes, SLOTS, size);
+    const double *found = NAME(run_program)(search->upper_bound, boxes, SLOTS, size);
     vec high = SPLAT(-INFINITY);
     for (ptrdiff_t start = 0; start < size; start += STEP) {
         mask lacks_room[STEP / LANES] = {{0}};
         for (const Filter *filter = search->filters; filter < search->filters + search->filter_count; filter++)
             EACH_VECTOR(item) lacks_room[item / LANES] |= AT(boxes + (2 * filter->field + 1) * SLOTS, start + item) < filter->request;
         EACH_VECTOR(item) {
-            vec ceilings = NAN_IF(lacks_room[item / LANES], LOWER(AT(found, start + item), SPLAT(INFINITY)));
-            AT(search->ceilings + first, start + item) = ceilings;
-            high = HIGHER(ceilings, high);
+            vec upper_bounds = NAN_IF(lacks_room[item / LANES], LOWER(AT(found, start + item), SPLAT(INFINITY)));
+            AT(search->upper_bounds + first, start + item) = upper_bounds;
+            high = HIGHER(upper_bounds, high);
         }
     }
     return NAME(highest_lane)(high);
 }
 
-/* Visit the leaves. Each group has a *top*: the highest ceiling that it has left, or NaN. */
-INLINE int NAME(visit_by_ceiling)(const Tree *tree, Search *search) {
+/* Visit the leaves. For each group, `tops` has the highest upper bound that it has left, or NaN. */
+INLINE int NAME(visit_by_upper_bound)(const Tree *tree, Search *search) {
     ptrdiff_t group_count = (tree->leaf_count + SLOTS - 1) / SLOTS;
     ptrdiff_t last_size = tree->leaf_count - (group_count - 1) * SLOTS;
     double *tops = search->tops;
     for (ptrdiff_t group = 0; group < group_count; group++)
-        tops[group] = NAME(find_ceilings)(tree, search, group * SLOTS, group + 1 < group_count ? SLOTS : last_size);
+        tops[group] = NAME(find_upper_bounds)(tree, search, group * SLOTS, group + 1 < group_count ? SLOTS : last_size);
     for (;;) {
         ptrdiff_t group = -1;
         double top = search->best;
@@ -133,11 +133,11 @@ INLINE int NAME(visit_by_ceiling)(const Tree *tree, Search *search) {
         }
         if (group < 0) return 0;
         ptrdiff_t size = group + 1 < group_count ? SLOTS : last_size;
-        const double *ceilings = search->ceilings + group * SLOTS;
-        uint64_t leaves = ITEMS_WHERE(ceilings, size, values == top);
+        const double *upper_bounds = search->upper_bounds + group * SLOTS;
+        uint64_t leaves = ITEMS_WHERE(upper_bounds, size, values == top);
         vec next = SPLAT(-INFINITY);
         for (ptrdiff_t start = 0; start < size; start += STEP)
-            EACH_VECTOR(item) next = HIGHER(NAN_IF(AT(ceilings, start + item) >= top, AT(ceilings, start + item)), next);
+            EACH_VECTOR(item) next = HIGHER(NAN_IF(AT(upper_bounds, start + item) >= top, AT(upper_bounds, start + item)), next);
         tops[group] = top == -INFINITY ? NAN : NAME(highest_lane)(next);
         for (; leaves; leaves &= leaves - 1)
             if (NAME(visit)(tree, search, group * SLOTS + __builtin_ctzll(leaves)) == HAS_NAN) return HAS_NAN;
@@ -150,12 +150,12 @@ INLINE ptrdiff_t NAME(collect_ties)(const Tree *tree, const Search *search, uint
     memset(best_B, 0, tree->block_count * sizeof(uint64_t));
     for (const Tie *tie = search->ties; tie < search->ties + search->tie_count; tie++) {
         const Leaf *leaf = tie->leaf;
-        for (ptrdiff_t block = 0; leaf->crowd_size && block < tree->block_count; block++) {
-            uint64_t rows = leaf->crowd_B[block] & search->allowed_B[block];
+        for (ptrdiff_t block = 0; leaf->equal_count && block < tree->block_count; block++) {
+            uint64_t rows = leaf->equal_B[block] & search->allowed_B[block];
             best_B[block] |= rows;
             count += __builtin_popcountll(rows);
         }
-        for (uint64_t slots = leaf->crowd_size ? 0 : tie->slots; slots; slots &= slots - 1, count++) {
+        for (uint64_t slots = leaf->equal_count ? 0 : tie->slots; slots; slots &= slots - 1, count++) {
             int32_t row = leaf->rows[__builtin_ctzll(slots)];
             best_B[row >> 6] |= (uint64_t)1 << (row & 63);
         }
@@ -167,10 +167,10 @@ INLINE ptrdiff_t NAME(collect_ties)(const Tree *tree, const Search *search, uint
 KERNEL ptrdiff_t NAME(search_tree)(const Tree *tree, Search *search, uint64_t *best_B, ptrdiff_t *row) {
     search->best = -INFINITY;
     search->tie_count = 0;
-    if ((tree->leaf_count == 1 ? NAME(visit)(tree, search, 0) : NAME(visit_by_ceiling)(tree, search)) == HAS_NAN) return HAS_NAN;
+    if ((tree->leaf_count == 1 ? NAME(visit)(tree, search, 0) : NAME(visit_by_upper_bound)(tree, search)) == HAS_NAN) return HAS_NAN;
     if (!search->tie_count) return 0;
     const Tie *tie = search->ties;
-    if (search->tie_count == 1 && !tie->leaf->crowd_size && !(tie->slots & (tie->slots - 1))) {
+    if (search->tie_count == 1 && !tie->leaf->equal_count && !(tie->slots & (tie->slots - 1))) {
         *row = tie->leaf->rows[__builtin_ctzll(tie->slots)];
         return 1;
     }

@@ -27,8 +27,8 @@ cdef extern from "formulas.h" nogil:
         Operand result
 
     ctypedef struct Leaf:
-        int32_t size, crowd_size
-        uint64_t *crowd_B
+        int32_t size, equal_count
+        uint64_t *equal_B
         int32_t *rows
 
     ctypedef struct Tree:
@@ -46,12 +46,12 @@ cdef extern from "formulas.h" nogil:
 
     ctypedef struct Search:
         const Program *score
-        const Program *ceiling
+        const Program *upper_bound
         Filter *filters
         ptrdiff_t filter_count
         const uint64_t *allowed_B
         Tie *ties
-        double *ceilings
+        double *upper_bounds
         double *tops
         int64_t visit_count, scored_count, tied_count
 

@@ -1,4 +1,3 @@
-# Declarations for tree_search.pyx.
 cimport cython
 from libc.stdint cimport int64_t, uint64_t
 

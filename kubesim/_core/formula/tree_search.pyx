@@ -22,7 +22,7 @@ from kubesim._core.scheduler.score_inputs cimport ScoreColumn, ScoreInputs
 import numpy as np
 
 cdef enum:
-    FEW_SIZES_MAX = 32  # so few allocatable amounts are worth their own leaves, in which ceilings are tight
+    FEW_SIZES_MAX = 32  # so few allocatable amounts are worth their own leaves, in which upper bounds are tight
     SIZE_WEIGHT = 16
     UNSCORED_WEIGHT_DIVISOR = 4
 
@@ -84,7 +84,7 @@ cdef class TreeSearch:
         self.boxes = BoxTree(weights, scored_count, self.row_count)
         self.boxes.loops = self.loops
         self.search.ties = <Tie *> allocate(self.memory, self.boxes.capacity * sizeof(Tie))
-        self.search.ceilings = <double *> allocate(self.memory, self.boxes.capacity * sizeof(double))
+        self.search.upper_bounds = <double *> allocate(self.memory, self.boxes.capacity * sizeof(double))
         self.search.tops = <double *> allocate(self.memory, (self.boxes.capacity // SLOTS + 1) * sizeof(double))
 
     cdef int move(self, Py_ssize_t row) except -1 nogil:
@@ -110,7 +110,7 @@ cdef class TreeSearch:
             source = &self.source_F[self.search.filters[number].field]
             self.search.filters[number].request = request_C[source.column] / source.unit
         self.search.score = &formula.score
-        self.search.ceiling = &formula.ceiling
+        self.search.upper_bound = &formula.upper_bound
         self.search.allowed_B = allowed_B
         if self.full_count:
             self.search.allowed_B = copy_rows(self.open_B, allowed_B, self.boxes.tree.block_count)

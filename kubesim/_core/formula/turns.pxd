@@ -1,4 +1,4 @@
-# Let the tree and the cache of scores take *turns*. Where ceilings rule out little, as when most nodes tie, the cache is faster.
+# Let the tree and the cache of scores alternate. Where the bounds rule out little, as when most nodes tie, the cache is faster.
 #
 # The tree has short turns. After one that has cost more than the cache possibly could, the cache gets a short turn. The cheaper of the
 # two then gets a long one. Costs are estimated nanoseconds, from counts of the work, so that a run stays deterministic.

@@ -1,6 +1,6 @@
 """``NodeRule``: decide when to record a ``ScalarPlugin``'s ``filter_node`` or ``score_node``, and use its formulas in place of calls.
 
-A *path* is one way through the method's branches, and has one formula. A row (node) that no formula serves is *open*, and gets a plain
+A *path* is one way through the method's branches, and has one formula. A row (node) that no formula covers gets a plain
 call. Another path is recorded once those calls have cost as much as a recording does. After a recording that fails, or whose formula is
 dropped early, the wait is longer. So a method that can have no formula is recorded only a few times in a whole run.
 """
@@ -22,7 +22,7 @@ ROWS_MIN = 24  # for fewer rows, plain calls are faster than a formula
 RECORDING_COST = 1024  # in plain calls
 PAUSE_FACTOR = 4  # each failure multiplies the wait for the next recording by this
 KINDS_MAX = 32  # Pods that request the same resources are of one kind, and share formulas
-ROW_STRIDE = 7919  # a prime, so that each recording begins at another of the open rows
+ROW_STRIDE = 7919  # a prime, so that each recording begins at another of the rows without a formula
 OTHER_REQUEST_FIELDS = frozenset(("initContainers", "resources", "overhead"))  # a *plain* Pod has requests only in its containers
 Results = tuple[Any, list[Any]]  # the array of all rows' results, and a list with a result of each type in it
 
@@ -40,8 +40,8 @@ class NodeRule:
         self._view_class = view_class
         self._method: object = None
         self._formulas_by_names: dict[tuple[str, ...], PathFormulas] = {}
-        self._open_count = 0  # the rows that were left open since the last recording
-        self._open_count_max = RECORDING_COST  # the next recording is due at this count
+        self._uncovered_count = 0  # the rows that no formula has covered since the last recording
+        self._uncovered_count_max = RECORDING_COST  # the next recording is due at this count
         self._recording_count = 0
         self._paid_count = 0  # ``replaced_count`` will have paid for the present formulas at this number
         self.formula_count = self.replaced_count = 0
@@ -54,8 +54,8 @@ class NodeRule:
         self, method: object, call: Callable[[list[int]], list[Any]], pod: Object, table: NodeTable, rows_K: Ints
     ) -> Results | None:
         """Return what ``call``, the loop of plain calls of ``method``, would give for some rows, or None if there is no formula."""
-        if not self._formulas_by_names and self._open_count + len(rows_K) < self._open_count_max:
-            self._open_count += len(rows_K)
+        if not self._formulas_by_names and self._uncovered_count + len(rows_K) < self._uncovered_count_max:
+            self._uncovered_count += len(rows_K)
             return None
         spec = pod["spec"]
         is_plain = bool(spec.get("containers")) and OTHER_REQUEST_FIELDS.isdisjoint(spec)
@@ -65,12 +65,12 @@ class NodeRule:
         if formulas is None:
             return None
         found = formulas.evaluate(table, requests, rows_K)
-        while found.open_count and self._open_count + found.open_count >= self._open_count_max:
-            if self._record(formulas, requests, table, found.open_rows()):
+        while found.uncovered_count and self._uncovered_count + found.uncovered_count >= self._uncovered_count_max:
+            if self._record(formulas, requests, table, found.uncovered_rows()):
                 found = formulas.evaluate(table, requests, rows_K)
             elif not self._formulas_by_names:
                 return None
-        self._open_count += found.open_count
+        self._uncovered_count += found.uncovered_count
         if formulas.is_empty:  # without an entry, the first test above ends the next call at once
             del self._formulas_by_names[names]
             return None
@@ -96,14 +96,14 @@ class NodeRule:
             formulas = self._formulas_by_names[names] = PathFormulas()
         return formulas
 
-    def _record(self, formulas: "PathFormulas", requests: Mapping[str, int], table: NodeTable, open_rows: Ints) -> bool:
+    def _record(self, formulas: "PathFormulas", requests: Mapping[str, int], table: NodeTable, uncovered_rows: Ints) -> bool:
         """Record the path of one of some rows, and return whether it has got a formula."""
         from kubesim.scheduler.framework.formulas.recorder import record_path
 
         assert isinstance(self._method, TypeChecked)
         if formulas.is_full:
             return self._pause("too many ways through its branches")
-        row = open_rows[self._recording_count * ROW_STRIDE % len(open_rows)]
+        row = uncovered_rows[self._recording_count * ROW_STRIDE % len(uncovered_rows)]
         self._recording_count += 1
         recording = record_path(self._method.method, requests, self._view_class(table, row))
         if recording.score is None:
@@ -113,18 +113,18 @@ class NodeRule:
         except NotImplementedError as error:
             self._drop(str(error), is_for_good=True)
             return False
-        if formulas.evaluate(table, requests, open_rows).open_count == len(open_rows):
+        if formulas.evaluate(table, requests, uncovered_rows).uncovered_count == len(uncovered_rows):
             formulas.drop_last_path()
             return self._pause("values that are not finite, or integers above 2**53")
-        self._open_count = 0
+        self._uncovered_count = 0
         self._paid_count = max(self._paid_count, self.replaced_count) + PAUSE_FACTOR * RECORDING_COST
         return True
 
     def _pause(self, reason: str) -> bool:
         """Put off the next recording. Returns False, which is the result of a ``_record`` that has failed."""
         self.no_formula_reason = reason
-        self._open_count = 0
-        self._open_count_max *= PAUSE_FACTOR
+        self._uncovered_count = 0
+        self._uncovered_count_max *= PAUSE_FACTOR
         return False
 
     def _drop(self, reason: str, is_for_good: bool = False) -> None:
@@ -132,6 +132,6 @@ class NodeRule:
         self._formulas_by_names.clear()
         self._pause(reason)
         if is_for_good:
-            self._open_count_max = FOR_EVER
+            self._uncovered_count_max = FOR_EVER
         elif self.replaced_count >= self._paid_count:
-            self._open_count_max = RECORDING_COST
+            self._uncovered_count_max = RECORDING_COST

@@ -27,7 +27,7 @@ class Rule:
         self._has_warned = False  # whether it has had many calls in which numpy may have warned
 
     def note_change(self) -> None:
-        """Hear that a premise has failed."""
+        """Hear that a guard has failed."""
         self.no_formula_reason = "something that it reads has changed"
 
     def note_many_doubts(self) -> None:

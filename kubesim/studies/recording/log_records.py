@@ -50,7 +50,7 @@ def json_values(blocks: Iterable[str]) -> Iterator[tuple[int, object]]:
 
 
 def _long_value(reader: JsonReader) -> object:
-    """Return the next value, which may go on in later blocks. If it is malformed, skip it and return None."""
+    """Return the next value, which may continue in later blocks. If it is malformed, skip it and return None."""
     try:
         return reader.value(VALUE_CHARACTERS_MAX)
     except ValueError, RecursionError:

@@ -70,7 +70,7 @@ def read_recording(dumps: Sequence[Any], changes: Any, progress: Callable[[str],
         raise ValueError(f"changes need the files of the dump that was taken before them; expected {spell_option('--from DUMP')}")
     source = ", ".join(map(str, paths))
     notes = Notes()
-    # The cluster goes on from the dump, so nothing is held. The Pods that custom controllers create are among the causes, so no
+    # The cluster continues from the dump, so nothing is held. The Pods that custom controllers create are among the causes, so no
     # stand-in controller may replace them too.
     snapshot = read_snapshot(*dumps, hold=False, replace_pods=False)
     writes = _after_dump(read_writes(paths, notes, progress), snapshot, source, notes)

@@ -91,7 +91,7 @@ class DecisionRun:
             self._kind = TABLE
 
     def move_to_general_loop(self, player: ArrayPlayer) -> None:
-        """Go on in the loop that has a node table. After an exception, such as Ctrl-C, the run is still in the array loop."""
+        """Continue in the loop that has a node table. After an exception, such as Ctrl-C, the run is still in the array loop."""
         state = vars(self).copy()
         open_decision = self.decisions.current
         try:

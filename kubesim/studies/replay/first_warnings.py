@@ -1,4 +1,4 @@
-"""``FirstWarnings``: a stepped replay may play thousands of runs, and passes on each of their warnings once."""
+"""``FirstWarnings``: a stepped replay may make thousands of runs, and passes on each of their warnings once."""
 
 from collections.abc import Iterable
 

@@ -97,7 +97,7 @@ class PodOffers:
         self._pause.set_enabled(self._is_offering or bool(self._node_limits or self._forbidden))
 
     def _resumes_forbidden(self, info: PodInfo) -> bool:
-        """If the scheduler is paused at a forbidden unit, let it go on without placing that unit, and return True."""
+        """If the scheduler is paused at a forbidden unit, let it continue without placing that unit, and return True."""
         pod = self._pod_of(info) if self._forbidden else None
         if pod is None or (unit := self._gang_pods(pod)[0]) not in self._forbidden:
             return False
@@ -194,7 +194,7 @@ class PodOffers:
         return DryRun(self._engine, infos, limits, precedes_binding=True) if needs_placement else None
 
     def _end_placement(self, placement: DryRun) -> None:
-        """Undo a placement that is complete or cannot go on, and resume the scheduler: with its nodes, if they are to be used."""
+        """Undo a placement that is complete or cannot continue, and resume the scheduler: with its nodes, if they are to be used."""
         uses_rows = placement.finish()
         self._placement = None
         if not placement.is_complete and len(placement.infos) > 1:
@@ -202,7 +202,7 @@ class PodOffers:
         self._resume([self._node_names[row] for row in placement.rows] if uses_rows else None, placement.is_reserved)
 
     def _resume(self, node_names: list[str] | None, is_reserved: bool = False) -> None:
-        """Let the scheduler go on, and bind the unit's Pods to these nodes. With None, it chooses them."""
+        """Let the scheduler continue, and bind the unit's Pods to these nodes. With None, it chooses them."""
         if not self._is_offering:
             self._update_pausing()
         self._pause.resume(node_names, is_reserved)

@@ -1,4 +1,4 @@
-"""``OpenTrace``: the trace of a run that takes jobs. The array loop and a batch queue are built for it before any job is known.
+"""``OpenTrace``: the trace of an open run. The array loop and a batch queue are built for it before any job is known.
 
 It begins with spare room, into which the loop writes each job when it arrives. The jobs after that room never arrive:
 

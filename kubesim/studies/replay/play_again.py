@@ -8,7 +8,7 @@ from kubesim.kernel.loop import Kernel
 def play_again[Position](
     kernel: Kernel, play_to: Callable[[Position], object], reseeds: Sequence[tuple[Position, int]], end: Position
 ) -> None:
-    """Play up to ``end``. ``reseeds`` has the position and the seed of each branch on the way."""
+    """Replay up to ``end``. ``reseeds`` has the position and the seed of each branch on the way."""
     for position, seed in reseeds:
         play_to(position)
         kernel.reseed(seed)

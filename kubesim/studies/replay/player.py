@@ -174,7 +174,7 @@ class Player(JobFeed):
 
     @property
     def idle_ns(self) -> int:
-        """The time at the end of a run in which a queue's rounds went on, but nothing happened. The results leave it out."""
+        """The time at the end of a run in which a queue's rounds continued, but nothing happened. The results leave it out."""
         if not (self.has_idle_rounds and self.stops_when_done) or self.arrived_count < self.trace.job_count:
             return 0
         return self._unchanged_ns
@@ -258,7 +258,7 @@ class Player(JobFeed):
             self.scheduler.retries.on_deferral = self._on_deferral
 
     def _on_deferral(self, info: PodInfo, plugin: str, is_held: bool) -> bool:
-        """Return whether the run is to go on until the next retry of a Pod that a plugin has deferred, or holds until a timeout."""
+        """Return whether the run is to continue until the next retry of a Pod that a plugin has deferred, or holds until a timeout."""
         limit_ns = HOLD_HOURS_MAX * HOUR if is_held else DEFERRAL_DAYS_MAX * DAY
         if self.has_time_limit or self.progress.ending_count or self._unchanged_ns < limit_ns:
             return True
@@ -398,7 +398,7 @@ class Player(JobFeed):
     # ---- stepping ------------------------------------------------------------------------------------------------------------
 
     def prepare_stops(self, until_ns: int | None) -> None:
-        """Prepare for calls of ``run_to_stop``, which go on until ``until_ns`` after the start of the trace."""
+        """Prepare for calls of ``run_to_stop``, which continue until ``until_ns`` after the start of the trace."""
         self.last_stop_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         self.stops_when_done = True
         self._watch_errors(until_ns)

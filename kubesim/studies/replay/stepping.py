@@ -205,7 +205,7 @@ class SteppedReplay[Asked](ReplayCalls, Branching):
             trace: Other jobs, for this run and the later ones. With it, a list of ``faults`` that you have changed is read again.
 
         Raises:
-            ValueError: For bad input. The current run can go on.
+            ValueError: For bad input. The current run can continue.
             RuntimeError: The replay is running: the call comes from one of your functions, such as a score, or from a second thread.
         """
         self._kubesim_change(self._reset, self._run.workload if trace is None else self.__workload_of(trace), seed, jobs)

@@ -1,6 +1,6 @@
 """Compare the bounds of drawn terms with their values, in many boxes at once. numpy evaluates the terms.
 
-A replay shows a wrong ceiling only if the best node is skipped, and a ceiling hides most wrong bounds inside its formula.
+A replay shows a wrong upper bound only if the best node is skipped, and an upper bound hides most wrong bounds inside its formula.
 Arrays have the axes B for the boxes, and S for the nodes of each.
 """
 
@@ -11,9 +11,9 @@ from math import inf, nan
 
 import numpy as np
 
-from kubesim.scheduler.framework.formulas.ceilings import INEXACT_RISING, RULES, SLOPES, bounds_of
 from kubesim.scheduler.framework.formulas.recorder import record_score
 from kubesim.scheduler.framework.formulas.terms import Graph
+from kubesim.scheduler.framework.formulas.upper_bounds import INEXACT_RISING, RULES, SLOPES, bounds_of
 from tests.property.scores.expressions import FIELDS, RESOURCES, draw_source, function_of
 from tests.property.seeded import Counterexample
 
@@ -83,7 +83,7 @@ def text_of(term):
 
 
 @np.errstate(all="ignore")
-def check_ceilings(seed):
+def check_upper_bounds(seed):
     source = draw_source(random.Random(seed))
     boxes = Boxes(np.random.default_rng(seed))
     with warnings.catch_warnings(action="error" if seed % 2 else "ignore"):  # with "error", a value that is not finite gives NaN too
@@ -91,11 +91,11 @@ def check_ceilings(seed):
     if recording.score is None:  # as for a function that reads ``gpu_free``, which gets no tree
         return
     boxes.check_bounds(recording.graph, recording.graph.needed_for(recording.score))
-    terms = (recording.score, recording.score_and_ceiling(boxes.range_of)[1])
-    scores_BS, ceilings_BS, _ = np.broadcast_arrays(*map(boxes.value_of, terms), boxes.fits_BS)
-    is_wrong_BS = boxes.fits_BS & (ceilings_BS < np.where(np.isnan(scores_BS), np.inf, scores_BS))
+    terms = (recording.score, recording.score_and_upper_bound(boxes.range_of)[1])
+    scores_BS, upper_bounds_BS, _ = np.broadcast_arrays(*map(boxes.value_of, terms), boxes.fits_BS)
+    is_wrong_BS = boxes.fits_BS & (upper_bounds_BS < np.where(np.isnan(scores_BS), np.inf, scores_BS))
     if is_wrong_BS.any():
-        raise Counterexample("a ceiling is too low", source=source, score=scores_BS[is_wrong_BS][0], ceiling=ceilings_BS[is_wrong_BS][0])
+        raise Counterexample("a bound is too low", source=source, score=scores_BS[is_wrong_BS][0], bound=upper_bounds_BS[is_wrong_BS][0])
 
 
 def draw_terms(rng, graph):

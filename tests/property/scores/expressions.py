@@ -111,7 +111,7 @@ class Drawing:
         return {"A": array, "I": f"(100 * {share}).astype(int)", "M": f"({share} < 0.6)"}[kind]
 
     def near_miss(self, name):
-        """The ceilings have rules for what is left beside the Pod, and for a square. Return a term that looks almost like one of these."""
+        """The upper bounds have rules for what is left beside the Pod, and for a square. Return a term that is almost one of these."""
         rng = self.rng
         other_name = rng.choice([name, repr(rng.choice(RESOURCES))])
         other = rng.choice([*["pod.request"] * 3, f"nodes.{rng.choice(FIELDS)}"])

@@ -26,8 +26,8 @@ from tests.studies.modes import general_loop, plain_search, queue_shortcuts
 SUSPENDING = BatchQueue(suspend=True, blocking=False)
 CONSERVATIVE = BatchQueue(backfill="conservative")
 RESERVING = {"filtered_by_nodes", "indexed_reservations", "limits_from_bookings", "skipped_groups"}
-FALLING_RANKS = ("srtf", "srtf", "sjf")  # no running job falls back in these orders, so a plan keeps its misfits
-SUSPENDED = {"indexed_victims", "lasting_misfits", "revived_misfits"}
+FALLING_RANKS = ("srtf", "srtf", "sjf")  # no running job falls back in these orders, so a plan keeps its blocked jobs
+SUSPENDED = {"indexed_victims", "kept_blocked_jobs", "unblocked_jobs"}
 KINDS = ("pods", "gangs", "shares", "uneven", "siblings", "sharing-gangs")
 FEW_NODES = (3, 9, 18)  # for the general loop, which is slower
 # These keep the index of a queue that suspends. A name that repeats is drawn more often.
@@ -55,8 +55,8 @@ THEMES = {
     "equal-times": Theme(CONSERVATIVE, {"indexed_reservations"}, kinds=("pods", "shares"), node_counts=(4, 8), ticks_seconds=(50,)),
     "no-index": Theme(CONSERVATIVE, {"scanned_reservations"}, kinds=("pods", "shares", "slots"), indexed_nodes_min=1000),
     "suspended-pods": Theme(SUSPENDING, {"indexed_victims", "spared_jobs", "repeated_plans"}, kinds=("pods", "shares")),
-    "misfit-pods": Theme(SUSPENDING, SUSPENDED | {"searched_gains", "unread_nodes"}, kinds=("pods", "shares"), ranks=FALLING_RANKS),
-    "misfit-gangs": Theme(SUSPENDING, SUSPENDED, kinds=("gangs",), ranks=FALLING_RANKS),
+    "blocked-pods": Theme(SUSPENDING, SUSPENDED | {"searched_gains", "unread_nodes"}, kinds=("pods", "shares"), ranks=FALLING_RANKS),
+    "blocked-gangs": Theme(SUSPENDING, SUSPENDED, kinds=("gangs",), ranks=FALLING_RANKS),
     "suspended-gangs": Theme(SUSPENDING, {"indexed_victims", "displacing_gangs"}, kinds=("gangs",)),
     "unequal-gangs": Theme(SUSPENDING, {"indexed_victims", "packed_gangs"}, kinds=("uneven",)),
     "dropped-index": Theme(SUSPENDING, {"dropped_indexes"}, work_allowance=5),
@@ -77,7 +77,7 @@ DISTURBED_THEMES = {
     "conservative-speeds": disturbed(CONSERVATIVE, {"indexed_reservations"}, "speeds", ALL_DISTURBANCES, showing_seed=8),
     "suspended-faults": disturbed(SUSPENDING, SUSPENDED | {"rebuilt_trees", "set_back_residents"}, "faults", showing_seed=4),
     "suspended-speeds": disturbed(SUSPENDING, SUSPENDED, "speeds", ranks=FALLING_RANKS, showing_seed=8),
-    "suspended-checkpoints": disturbed(SUSPENDING, SUSPENDED | {"near_misfits"}, "checkpoints", ranks=("srtf",)),
+    "suspended-checkpoints": disturbed(SUSPENDING, SUSPENDED | {"nearly_fitting_jobs"}, "checkpoints", ranks=("srtf",)),
     "repeated-plans": disturbed(SUSPENDING, {"repeated_plans"}, "restarts", ("after", "policy"), kinds=KINDS[2:], ticks_seconds=(20,)),
 }
 
@@ -294,10 +294,10 @@ def test_one_scene_of_each_theme_takes_its_shortcuts_and_keeps_its_results(name)
     assert theme.shortcuts <= check_scene(draw_scene(theme.showing_seed, theme), theme, nullcontext)
 
 
-def times_behind_a_misfit(scene, fpga_count):
+def times_behind_a_blocked_job(scene, fpga_count):
     """Return the times of a scene's jobs behind one that requests FPGAs. The only node with an FPGA is busy, and is then cordoned."""
     rows = [dict(zip(scene.jobs, values)) for values in zip(*scene.jobs.values())]
-    # The misfit keeps its place, and only the first job may preempt. So all jobs get one priority.
+    # The blocked job keeps its place, and only the first job may preempt. So all jobs get one priority.
     rows = [row | {"arrival": row["arrival"] + 10, "priority": 0, FPGA: 0} for row in rows]
     # One job outlasts the run, since a queue waits for its first job once no running job will end.
     fields = {"cpu": 1, "memory_gib": 0, "gpu": 0, "instances": 1, "split_over_nodes": 1, "node_selector": ""}
@@ -317,7 +317,7 @@ def test_a_job_that_has_become_too_large_delays_no_other(seed):
     """The queue gives up a job that is too large when it arrives. One that loses its nodes later stays, and must get no reservation."""
     theme = THEMES[("backfill", "backfill", "conservative", "overtaking")[seed % 4]]
     scene = draw_scene(seed, theme._replace(node_counts=(2, 3)))
-    assert times_behind_a_misfit(scene, fpga_count=1) == times_behind_a_misfit(scene, fpga_count=2)
+    assert times_behind_a_blocked_job(scene, fpga_count=1) == times_behind_a_blocked_job(scene, fpga_count=2)
 
 
 def test_an_endless_gang_of_unequal_pods_is_also_limited_on_nodes_without_a_reservation():

@@ -50,7 +50,7 @@ cdef inline bint is_same_kind(DomainRooms self, const PodKind *one, const PodKin
 
 
 cdef int replace_kind(DomainRooms self, CachedKind *cached, PodKind kind) except -1:
-    """Reuse a slot of the cache for another kind, and mark all its entries as out of date."""
+    """Reuse a place in the cache for another kind, and mark its room in all domains as out of date."""
     cdef Py_ssize_t domain, count = self.domains.count_L[kind.label]
     if cached.capacity < count:
         cached.room_D = <DomainRoom *> reallocate(cached.room_D, count * sizeof(DomainRoom))

@@ -1,10 +1,10 @@
 """``FinalRoom``: the room and the quota that are left once every Pod that will end has ended.
 
-This is the batch queue's one test of whether a unit can ever start. For example, a service holds 6 of 8 CPUs for ever. A job of 4 is then
-*kept out*: it gets no reservation, and holds back no other job.
+This is the batch queue's one test of whether a unit can ever start. For example, a job without a duration holds 6 of 8 CPUs. That keeps a
+job of 4 out for ever, so the latter gets no reservation, and holds back no other job.
 
-A Pod is *endless* if it will never end. With backfilling, so is one whose end cannot be foreseen. The endless Pods that a unit may preempt
-or suspend are its *victims*, and do not keep it out.
+A Pod is *endless* if it will never end. With backfilling, so is one whose end cannot be foreseen. An endless Pod does not keep out a unit
+that may preempt or suspend it as a victim. A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -97,7 +97,7 @@ cdef class FinalRoom:
         return holds(resources, room_NC, unit, &lower)
 
     cdef bint is_hopeless(self, Py_ssize_t unit) except -1:
-        """Return whether a unit is kept out; see ``keeps_out`` in final_room.pxd.
+        """Return whether a unit can never start; see ``keeps_out`` in final_room.pxd.
 
         A queue passes such a unit in each decision. So a yes is cached until an endless Pod leaves, or the nodes change.
         """

@@ -1,8 +1,8 @@
-# A *Pareto front* summarises the free amounts of many nodes, so that the batch queue can rule out a Pod without testing each node.
+# Summarise the free amounts of many nodes by their Pareto front, so that the batch queue can rule out a Pod without testing each node.
 #
-# For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the front has the *points* (4, 8) and (2, 16): those that no other node
-# equals or exceeds in every resource. A Pod can fit on a node only if its request is *within* a point: no larger in any resource.
-# So this front rules out a request of (3, 12).
+# For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the front is (4, 8) and (2, 16), since no other node equals or exceeds
+# these in every resource. A Pod can fit only if some point of the front is at least its request in every resource (``is_within``). So this
+# front rules out a request of (3, 12).
 #
 # The caller owns the memory of the points. Array suffixes: F points, R resources.
 from libc.stdint cimport int64_t

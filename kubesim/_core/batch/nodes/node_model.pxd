@@ -15,7 +15,7 @@ cdef enum Detail:  # of a model, or of the reservations that were made in one
 
 cdef struct Presence:  # of one job
     int32_t position    # 1 + its index in ``members``; 0 unless it is present
-    int32_t witnessed   # the ``test_count`` of the last test that it has helped to fail
+    int32_t witnessed   # the ``test_count`` of the last test that failed because of it
     bint has_share      # whether it requests a share of a GPU
 
 
@@ -64,7 +64,7 @@ cdef class NodeModel:
     cdef NodeResources empty_nodes          # the real nodes without Pods; None until ``fits_empty`` needs them
 
     cdef bint admit(self, Py_ssize_t job) except -1
-    cdef bint adapt(self, Detail floor) except -1
+    cdef bint adapt(self, Detail detail_min) except -1
     cdef int refine_cheaply(self) except -1
     cdef Py_ssize_t row_for(self, Py_ssize_t pod, Py_ssize_t real_row) noexcept
     cdef void unlist_pod(self, Py_ssize_t pod) noexcept

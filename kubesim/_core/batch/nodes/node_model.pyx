@@ -12,10 +12,11 @@ are backfilled or suspended:
 For example, nodes have 8 cores, and the Pods request 3 or 4. Each node then has two slots. While a Pod of 2 cores is present too, the
 queue goes node by node.
 
-From coarse to fine, the model's *detail* is SLOTS, NODES or SINGLE_GPUS. A coarser one makes no difference until a job has to wait, so the
-change to it is put off until then. If a node changes in a way that concerns no present job, the model is *stale* until the next decision.
+From coarse to fine, the model's ``detail`` is SLOTS, NODES or SINGLE_GPUS. A coarser one makes no difference until a job has to wait, so
+the change to it is put off until then. A change of a node that concerns no present job sets ``is_stale``, and is applied at the next
+decision.
 
-Array suffixes: P Pods, N nodes, R resources, C columns of a node, M distinct sets of allowed nodes (*masks*).
+Array suffixes: P Pods, N nodes, R resources, C columns of a node, M masks (the distinct sets of allowed nodes).
 """
 
 cimport cython
@@ -121,14 +122,14 @@ cdef class NodeModel:
         if updates_in_place and needed_detail(self) <= self.detail:
             update_rows(self, changed_rows)
         elif concerns_jobs:
-            self.adapt(floor=self.detail)
+            self.adapt(detail_min=self.detail)
         return concerns_jobs
 
-    cdef bint adapt(self, Detail floor) except -1:
-        """Take the model that the present jobs need, but none coarser than ``floor``. Return whether that has changed ``resources``."""
-        if floor <= SLOTS and needs_test(self):
+    cdef bint adapt(self, Detail detail_min) except -1:
+        """Take the model that the present jobs need, but none coarser than ``detail_min``. Return whether ``resources`` has changed."""
+        if detail_min <= SLOTS and needs_test(self):
             test_likeness(self)
-        cdef Detail detail = max(floor, needed_detail(self))
+        cdef Detail detail = max(detail_min, needed_detail(self))
         if detail == self.detail and not self.is_stale:
             return False
         lay_out(self, detail)
@@ -138,7 +139,7 @@ cdef class NodeModel:
         """Make the model fine enough for the present jobs. It may then be finer than they need."""
         if self.present.count > FEW_JOBS and needs_test(self):
             test_likeness(self)
-        self.adapt(floor=self.detail if self.present.are_alike else max(self.detail, NODES))
+        self.adapt(detail_min=self.detail if self.present.are_alike else max(self.detail, NODES))
         return 0
 
     cdef Py_ssize_t row_for(self, Py_ssize_t pod, Py_ssize_t real_row) noexcept:

@@ -1,6 +1,7 @@
 # Declarations for node_resources.pyx, the batch queue's model of the free resources on each node.
 # A node's *row* is its index.
 # Array suffixes: J jobs, P Pods, N nodes, R resources, C columns (the resources, then individual GPUs), M distinct sets of allowed nodes.
+# A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t
 from libc.string cimport memcmp
@@ -30,7 +31,7 @@ cdef struct UnitRequest:  # what a unit requests, treating all its Pods as ident
     Topology topology           # which of them must share a domain; none if the nodes count as one
 
 
-cdef struct SlotGroup:  # many consecutive slots, which a search for room can skip together
+cdef struct NodeGroup:  # many consecutive nodes of ``Partitions.rows``, which a search for room can skip together
     Front front               # at least what is free on their nodes; valid only if ``failure_count`` has reached ``failures_per_front``
     Py_ssize_t failure_count  # the searches that have found no room here since one of the nodes gained some
 
@@ -39,8 +40,8 @@ cdef struct ShortcutCounts:  # how often each shortcut was taken, so that a test
     int64_t bounded_blocks, skipped_groups, filtered_by_nodes
     int64_t scanned_reservations, indexed_reservations, limits_from_bookings
     int64_t indexed_victims, spared_jobs, displacing_gangs, repeated_plans, dropped_indexes
-    int64_t lasting_misfits, revived_misfits, searched_gains, unread_nodes
-    int64_t rebuilt_trees, set_back_residents, near_misfits, planned_siblings, packed_gangs
+    int64_t kept_blocked_jobs, unblocked_jobs, searched_gains, unread_nodes
+    int64_t rebuilt_trees, set_back_residents, nearly_fitting_jobs, planned_siblings, packed_gangs
     int64_t unmoved_reservations, cached_refusals, forgotten_gains
     int64_t counted_domains, searched_domains, confirmed_domains, refused_by_preview
 
@@ -73,14 +74,14 @@ cdef class NodeResources:
     cdef int32_t[::1] placed, position_P  # the Pods that have a node, and the index of each Pod in that array
     cdef Py_ssize_t placed_count
     cdef int64_t[::1] usage_C             # scratch space for ``usage_of``
-    cdef Py_ssize_t known_misfit          # the last unit that failed ``fits_free``, or -1 once it may fit
+    cdef Py_ssize_t known_blocked         # the last unit that failed ``fits_free``, or -1 once it may fit
 
     # See ``allow_shortcuts``:
     cdef bint takes_shortcuts
     cdef Py_ssize_t indexed_nodes_min
     cdef readonly bint is_indexed         # there are enough nodes for an index to pay
-    cdef int64_t *most_free_BR            # if so: the most that any node has free in each *block* of consecutive slots, or UNKNOWN
-    cdef SlotGroup *groups                # if so: each has ``1 << group_bits`` slots
+    cdef int64_t *most_free_BR            # if so: the most that any node has free in each block of 16 consecutive nodes, or UNKNOWN
+    cdef NodeGroup *groups                # if so: each has ``1 << group_bits`` nodes
     cdef int group_bits
     cdef int64_t *group_points            # the memory of their fronts, after one point of scratch space
     cdef DomainRooms rooms                # None unless some job has a topology

@@ -9,6 +9,7 @@ differ in size and counting is not conclusive, packing.pxi places them one by on
 each domain count (domains.pyx).
 
 The suffix of an array's name gives its dimensions: J jobs, P Pods, N nodes, R resources, C columns, M distinct sets of allowed nodes.
+A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -27,7 +28,7 @@ from kubesim._core.batch.nodes.partitions cimport note_change
 import numpy as np
 
 cdef enum:
-    BLOCK_BITS = 4  # a block has 16 slots
+    BLOCK_BITS = 4  # a block has 16 entries of ``Partitions.rows``
 
 cdef int64_t UNKNOWN = INT64_MAX  # as the most that is free in a block, it rules out no request
 
@@ -214,15 +215,15 @@ cdef class NodeResources:
 
     cdef Py_ssize_t next_with_room(self, const UnitRequest *request, Py_ssize_t position) noexcept:
         """Return the first position in a request's partition, from this one on, whose node has the amounts of one Pod free; or -1."""
-        cdef Py_ssize_t first_slot = request.partition.first_slot
-        cdef Py_ssize_t start = first_slot + position
-        cdef Py_ssize_t end = first_slot + request.partition.row_count
-        cdef Py_ssize_t slot
+        cdef Py_ssize_t first_entry = request.partition.first_entry
+        cdef Py_ssize_t start = first_entry + position
+        cdef Py_ssize_t end = first_entry + request.partition.row_count
+        cdef Py_ssize_t entry
         if self.is_indexed:
-            slot = search_groups(self, request.amounts, start, end)
+            entry = search_groups(self, request.amounts, start, end)
         else:
-            slot = search_slots(self, request.amounts, start, end)
-        return slot - first_slot if slot >= 0 else -1
+            entry = search_entries(self, request.amounts, start, end)
+        return entry - first_entry if entry >= 0 else -1
 
     cdef bint fits_now(self, const UnitRequest *request) except -1:
         """Return whether all requested Pods fit in what is free."""
@@ -243,11 +244,11 @@ cdef class NodeResources:
     cdef bint fits_free(self, Py_ssize_t unit, const UnitRequest *lower) except -1:
         """Return whether ``lower``, the ``minimum_request`` of a unit, fits in what is free.
 
-        The head of a queue is asked about in each decision. So a failure is kept until a Pod ends and leaves room for one of the unit's.
+        The head of a queue is tested in each decision. So a failure is kept until a Pod ends and leaves room for one of the unit's.
         """
-        if unit != self.known_misfit and self.fits_now(lower):
+        if unit != self.known_blocked and self.fits_now(lower):
             return True
-        self.known_misfit = unit
+        self.known_blocked = unit
         return False
 
     cdef list pack(self, const int64_t *room_NC, Py_ssize_t unit, const UnitRequest *lower, bint prefers_full=False):
@@ -332,8 +333,8 @@ cdef class NodeResources:
         add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), 1, self.width)
         note_change(self.partitions, self.row_P[pod], is_gain=True)
         forget_bounds(self, self.row_P[pod], is_gain=True)
-        if self.known_misfit >= 0 and has_room_for(self, self.known_misfit, self.row_P[pod]):
-            self.known_misfit = -1
+        if self.known_blocked >= 0 and has_room_for(self, self.known_blocked, self.row_P[pod]):
+            self.known_blocked = -1
         self.placed_count -= 1
         # Fill the gap in ``placed`` with its last Pod.
         cdef Py_ssize_t last = self.placed[self.placed_count]
@@ -354,7 +355,7 @@ cdef bint is_listed(Partitions partitions, const uint8_t[:, ::1] allowed_MN, Py_
 
 cdef int finish_layout(NodeResources self, bint keeps_partitions) except -1:
     """Drop all that was derived from the former nodes."""
-    self.known_misfit = -1
+    self.known_blocked = -1
     if keeps_partitions:
         self.partitions.keep_lists()
     else:
@@ -371,25 +372,26 @@ cdef const uint8_t *narrowed_nodes(NodeResources self, Py_ssize_t job) noexcept:
 
 
 # ---- the search for room ---------------------------------------------------------------------------------------------------------
-# Each search returns the first slot in [start, end) whose node has some amounts free, or -1. It skips slots by two kinds of bound:
+# Each search returns the first index in [start, end) of ``Partitions.rows`` whose node has some amounts free, or -1. It skips nodes by
+# upper bounds on two levels:
 #
-# - A *block* has the most that is free of each resource. That is cheap but loose: free (8, 1) and (1, 8) do not rule out (4, 4).
-# - A *group* of many blocks has a Pareto front, which does. A long queue asks many questions after each exit, and only the group of the
-#   freed node must then be searched.
+# - For each block of 16 nodes, the most that is free of each resource. That is loose: free (8, 1) and (1, 8) do not rule out (4, 4).
+# - For each group of many blocks, a Pareto front, which does. A long queue makes many searches after each exit, and only the group of
+#   the freed node must then be read.
 #
 # Only searches that fail pay for the bounds, so they cost nothing while there is room everywhere.
 
 cdef inline Py_ssize_t search_groups(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
-    cdef Py_ssize_t number, group_end, slot
-    cdef SlotGroup *group
+    cdef Py_ssize_t number, group_end, entry
+    cdef NodeGroup *group
     while start < end:
         number = start >> self.group_bits
         group = &self.groups[number]
-        group_end = min((number + 1) << self.group_bits, self.partitions.slot_count)
+        group_end = min((number + 1) << self.group_bits, self.partitions.entry_count)
         if group.failure_count >= failures_per_front(self) and not is_within_sorted(&group.front, amounts_R):
             self.shortcuts.skipped_groups += 1
-        elif (slot := search_blocks(self, amounts_R, start, min(group_end, end))) >= 0:
-            return slot
+        elif (entry := search_blocks(self, amounts_R, start, min(group_end, end))) >= 0:
+            return entry
         elif start == number << self.group_bits and group_end <= end:  # a front is of use only to searches of the whole group
             note_failure(self, group, start, group_end)
         start = group_end
@@ -397,38 +399,38 @@ cdef inline Py_ssize_t search_groups(NodeResources self, const int64_t *amounts_
 
 
 cdef inline Py_ssize_t search_blocks(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
-    cdef Py_ssize_t block, block_end, slot
+    cdef Py_ssize_t block, block_end, entry
     while start < end:
         block = start >> BLOCK_BITS
         block_end = min((block + 1) << BLOCK_BITS, end)
         if has_amounts(most_free_in(self, block), amounts_R, self.resource_count):
-            if (slot := search_slots(self, amounts_R, start, block_end)) >= 0:
-                return slot
+            if (entry := search_entries(self, amounts_R, start, block_end)) >= 0:
+                return entry
             if most_free_in(self, block)[0] == UNKNOWN:
                 compute_bounds(self, block)
         start = block_end
     return -1
 
 
-cdef inline Py_ssize_t search_slots(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
-    cdef Py_ssize_t slot
-    for slot in range(start, end):
-        if has_amounts(&self.free_NC[self.partitions.rows[slot], 0], amounts_R, self.resource_count):
-            return slot
+cdef inline Py_ssize_t search_entries(NodeResources self, const int64_t *amounts_R, Py_ssize_t start, Py_ssize_t end) noexcept:
+    cdef Py_ssize_t entry
+    for entry in range(start, end):
+        if has_amounts(&self.free_NC[self.partitions.rows[entry], 0], amounts_R, self.resource_count):
+            return entry
     return -1
 
 
 cdef int reset_bounds(NodeResources self) except -1:
-    """Give the present slots new blocks and groups, whose bounds are unknown, if there are enough nodes for an index."""
+    """Give the present nodes new blocks and groups, whose bounds are unknown, if there are enough nodes for an index."""
     self.is_indexed = self.takes_shortcuts and self.row_count >= self.indexed_nodes_min
     if not self.is_indexed:
         return 0
     cdef Py_ssize_t number, width = self.resource_count
-    cdef Py_ssize_t block_count = (self.partitions.slot_count >> BLOCK_BITS) + 1
-    cdef Py_ssize_t group_count = (self.partitions.slot_count >> self.group_bits) + 1
+    cdef Py_ssize_t block_count = (self.partitions.entry_count >> BLOCK_BITS) + 1
+    cdef Py_ssize_t group_count = (self.partitions.entry_count >> self.group_bits) + 1
     cdef Py_ssize_t point_count = 1 + group_count * <Py_ssize_t> POINTS_MAX
     self.most_free_BR = <int64_t *> reallocate(self.most_free_BR, block_count * width * sizeof(int64_t))
-    self.groups = <SlotGroup *> reallocate(self.groups, group_count * sizeof(SlotGroup))
+    self.groups = <NodeGroup *> reallocate(self.groups, group_count * sizeof(NodeGroup))
     self.group_points = <int64_t *> reallocate(self.group_points, point_count * width * sizeof(int64_t))
     for number in range(block_count * width):
         self.most_free_BR[number] = UNKNOWN
@@ -439,15 +441,15 @@ cdef int reset_bounds(NodeResources self) except -1:
 
 
 cdef inline Py_ssize_t failures_per_front(NodeResources self) noexcept:
-    """Return how many searches of a group must fail before it gets a front: half as many as it has slots.
+    """Return how many searches of a group must fail before it gets a front: half as many as it has nodes.
 
-    A front is far dearer than a search by the blocks, and the next exit on one of its nodes discards it. On a few hundred nodes, that exit
+    A front costs far more than a search by the blocks, and the next exit on one of its nodes discards it. On a few hundred nodes, that exit
     comes soon.
     """
     return (1 << self.group_bits) // 2
 
 
-cdef void note_failure(NodeResources self, SlotGroup *group, Py_ssize_t start, Py_ssize_t end) noexcept:
+cdef void note_failure(NodeResources self, NodeGroup *group, Py_ssize_t start, Py_ssize_t end) noexcept:
     """Count a search that has found no room in a group, and recompute the group's front each time that enough more have."""
     group.failure_count += 1
     if group.failure_count % failures_per_front(self):
@@ -493,23 +495,23 @@ cdef inline int64_t *most_free_in(NodeResources self, Py_ssize_t block) noexcept
 
 
 cdef inline void forget_bounds(NodeResources self, Py_ssize_t row, bint is_gain) noexcept:
-    cdef Py_ssize_t position, slot, resource
+    cdef Py_ssize_t position, entry, resource
     cdef int64_t *most_R
     if self.rooms is not None:
         note_node_change(self.domains, row)
     if self.is_indexed:
         for position in range(self.partitions.start_N[row], self.partitions.start_N[row + 1]):
-            slot = self.partitions.slots_by_row[position]
+            entry = self.partitions.entries_by_row[position]
             if is_gain:  # otherwise the front is still an upper bound
-                self.groups[slot >> self.group_bits].failure_count = 0
-            most_R = most_free_in(self, slot >> BLOCK_BITS)
+                self.groups[entry >> self.group_bits].failure_count = 0
+            most_R = most_free_in(self, entry >> BLOCK_BITS)
             for resource in range(self.resource_count):
                 most_R[resource] = UNKNOWN
 
 
 cdef void compute_bounds(NodeResources self, Py_ssize_t block) noexcept:
     cdef Py_ssize_t row, resource
-    cdef Py_ssize_t end = min((block + 1) << BLOCK_BITS, self.partitions.slot_count)
+    cdef Py_ssize_t end = min((block + 1) << BLOCK_BITS, self.partitions.entry_count)
     cdef int64_t most
     self.shortcuts.bounded_blocks += 1
     for resource in range(self.resource_count):

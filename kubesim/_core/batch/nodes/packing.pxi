@@ -3,10 +3,10 @@
 # Counting cannot tell whether such a gang fits, nor can the scheduler, which never takes a choice back. For example, two nodes have 6 and
 # 4 cores for Pods of 4, 3 and 3. With the first Pod on the first node, only one of the others fits; on the second node, both do.
 #
-# So this is a depth-first search. The Pods go, the largest first, to the first node that leaves a *place* for each later Pod: room for the
+# So this is a depth-first search. The Pods go, the largest first, to the first node that leaves a *slot* for each later Pod: room for the
 # gang's smallest one. Equal Pods take their nodes in ascending order, since swapping them changes nothing.
 #
-# A *candidate* is a node that has a place. Array suffixes: N nodes, K candidates, C columns of a node, P the Pods of the gang.
+# Only the nodes with a slot are candidates. Array suffixes: N nodes, K candidates, C columns of a node, P the Pods of the gang.
 
 cdef enum:
     BACKTRACKS_MAX = 1000  # packing is NP-hard. A gang that fits wherever the scheduler may put its Pods needs no backtracking
@@ -14,14 +14,14 @@ cdef enum:
 
 @cython.final
 cdef class Packing:
-    """One search. A Pod of the gang is a *member*, and is numbered from 0."""
+    """One search. The gang's Pods are numbered from 0, and ``member`` is such a number."""
 
     cdef NodeResources resources
     cdef Py_ssize_t unit
     cdef UnitRequest lower          # the gang's request as if all its Pods were like the smallest
     cdef list rows                  # of the candidates, in the order in which they are tried
     cdef int64_t[:, ::1] left_KC    # what the placed members leave of each candidate
-    cdef int64_t place_count        # the places in ``left_KC``
+    cdef int64_t slot_count         # the slots in ``left_KC``
     cdef Py_ssize_t backtrack_count
     cdef int64_t[::1] candidate_P   # where each placed member is
     cdef int64_t[:, ::1] before_PC  # what was left there before it came
@@ -39,7 +39,7 @@ cdef class Packing:
         cdef Py_ssize_t candidate, row, width = self.resources.width
         for candidate, row in enumerate(self.rows):
             memcpy(&self.left_KC[candidate, 0], room_NC + row * width, width * sizeof(int64_t))
-            self.place_count += self.places_on(candidate)
+            self.slot_count += self.slots_on(candidate)
         return 0
 
     cdef list search(self):
@@ -59,12 +59,12 @@ cdef class Packing:
         return [self.rows[self.candidate_P[member]] for member in range(self.lower.count)]
 
     cdef bint place(self, Py_ssize_t member, Py_ssize_t first_candidate) noexcept:
-        """Put a member on the first candidate, from this one on, where it fits and leaves enough places. Return False if there is none."""
+        """Put a member on the first candidate, from this one on, where it fits and leaves enough slots. Return False if there is none."""
         cdef int64_t later_count = self.lower.count - member - 1
         cdef Py_ssize_t candidate
         for candidate in range(first_candidate, self.left_KC.shape[0]):
             if self.put(member, candidate):
-                if self.place_count >= later_count:
+                if self.slot_count >= later_count:
                     return True
                 self.take_back(member)
         return False
@@ -77,19 +77,19 @@ cdef class Packing:
             return False
         self.candidate_P[member] = candidate
         memcpy(&self.before_PC[member, 0], left_C, self.resources.width * sizeof(int64_t))
-        self.place_count -= self.places_on(candidate)
+        self.slot_count -= self.slots_on(candidate)
         self.resources.subtract_pod(left_C, &request, left_C, starts_later=False)
-        self.place_count += self.places_on(candidate)
+        self.slot_count += self.slots_on(candidate)
         return True
 
     cdef void take_back(self, Py_ssize_t member) noexcept:
         """Remove the member that was placed last."""
         cdef Py_ssize_t candidate = self.candidate_P[member]
-        self.place_count -= self.places_on(candidate)
+        self.slot_count -= self.slots_on(candidate)
         memcpy(&self.left_KC[candidate, 0], &self.before_PC[member, 0], self.resources.width * sizeof(int64_t))
-        self.place_count += self.places_on(candidate)
+        self.slot_count += self.slots_on(candidate)
 
-    cdef inline int64_t places_on(self, Py_ssize_t candidate) noexcept:
+    cdef inline int64_t slots_on(self, Py_ssize_t candidate) noexcept:
         return self.resources.count_on_node(&self.left_KC[candidate, 0], &self.lower)
 
     cdef inline bint is_like_next(self, Py_ssize_t member) noexcept:

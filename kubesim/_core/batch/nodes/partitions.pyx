@@ -30,7 +30,7 @@ cdef class Partitions:
         PyMem_Free(self.items)
         PyMem_Free(self.rows)
         PyMem_Free(self.by_row)
-        PyMem_Free(self.slots_by_row)
+        PyMem_Free(self.entries_by_row)
         PyMem_Free(self.start_N)
 
     cdef int read(self, const uint8_t[:, ::1] allowed_MN) except -1:
@@ -41,13 +41,13 @@ cdef class Partitions:
         for mask in range(allowed_MN.shape[0]):
             for row in range(row_count):
                 has_KN[self.partition_M[mask] * row_count + row] |= allowed_MN[mask, row] != 0
-        self.slot_count = table.count(1)
-        self.rows = <int32_t *> reallocate(self.rows, self.slot_count * sizeof(int32_t))
-        self.by_row = <int32_t *> reallocate(self.by_row, self.slot_count * sizeof(int32_t))
-        self.slots_by_row = <int32_t *> reallocate(self.slots_by_row, self.slot_count * sizeof(int32_t))
+        self.entry_count = table.count(1)
+        self.rows = <int32_t *> reallocate(self.rows, self.entry_count * sizeof(int32_t))
+        self.by_row = <int32_t *> reallocate(self.by_row, self.entry_count * sizeof(int32_t))
+        self.entries_by_row = <int32_t *> reallocate(self.entries_by_row, self.entry_count * sizeof(int32_t))
         self.start_N = <Py_ssize_t *> reallocate(self.start_N, (row_count + 1) * sizeof(Py_ssize_t))
         self.version += 1
-        reserve_slots(self, table, row_count)
+        reserve_entries(self, table, row_count)
         fill_lists(self, has_KN, row_count)
         find_components(self, row_count)
         return 0
@@ -61,30 +61,30 @@ cdef class Partitions:
             self.items[partition].gained_at = self.version
 
 
-cdef int reserve_slots(Partitions self, bytearray has_KN, Py_ssize_t row_count) except -1:
+cdef int reserve_entries(Partitions self, bytearray has_KN, Py_ssize_t row_count) except -1:
     """Give each partition an empty list, with room for its rows."""
-    cdef Py_ssize_t partition, slot = 0
+    cdef Py_ssize_t partition, entry = 0
     for partition in range(self.count):
-        self.items[partition].rows = self.rows + slot
-        self.items[partition].first_slot = slot
+        self.items[partition].rows = self.rows + entry
+        self.items[partition].first_entry = entry
         self.items[partition].row_count = 0
         self.items[partition].changed_at = self.version
         self.items[partition].gained_at = self.version
-        slot += has_KN.count(1, partition * row_count, (partition + 1) * row_count)
+        entry += has_KN.count(1, partition * row_count, (partition + 1) * row_count)
     return 0
 
 
 cdef void fill_lists(Partitions self, const char *has_KN, Py_ssize_t row_count) noexcept:
-    cdef Py_ssize_t partition, row, slot, end = 0
+    cdef Py_ssize_t partition, row, entry, end = 0
     self.start_N[0] = 0
     for row in range(row_count):
         for partition in range(self.count):
             if has_KN[partition * row_count + row]:
-                slot = self.items[partition].first_slot + self.items[partition].row_count
+                entry = self.items[partition].first_entry + self.items[partition].row_count
                 self.items[partition].row_count += 1
-                self.rows[slot] = row
+                self.rows[entry] = row
                 self.by_row[end] = partition
-                self.slots_by_row[end] = slot
+                self.entries_by_row[end] = entry
                 end += 1
         self.start_N[row + 1] = end
 

@@ -1,11 +1,11 @@
 # Track the jobs that run or wait, and whether they are alike. node_model.pyx includes this file, and explains the terms.
 #
-# A full *test* compares all present jobs on all nodes. Two shortcuts make it rare:
+# ``test`` compares all present jobs on all nodes. Two shortcuts make that rare:
 #
-# - While the jobs are alike, a new one is compared only with the *range* of their requests: the least and the most of each resource.
-#   That range still covers the jobs that have left. So a new job that does not match it proves nothing, and a full test must follow.
-# - If a test finds the jobs unlike, a few of them have shown that, such as one of 2 cores and one of 4. These are its *witnesses*, and
-#   the jobs stay unlike until one of them leaves.
+# - While the jobs are alike, a new one is compared only with the minimum and the maximum of their requests. That range still covers the
+#   jobs that have left. So a new job that does not match it proves nothing, and a full test must follow.
+# - If a test finds the jobs unlike, it records the few that have shown it, such as one of 2 cores and one of 4. The jobs stay unlike
+#   until one of these witnesses leaves.
 
 cdef enum:
     SAMPLED_ROWS = 4  # unlike jobs mostly differ on the first nodes already; shrinks to 1

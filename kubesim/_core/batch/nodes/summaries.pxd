@@ -15,9 +15,9 @@ cpdef enum:  # the columns of a job's *size*. A job whose size is at least as la
 
 cdef struct Summary:  # of one partition
     int64_t version            # as passed to ``Summaries.read``, so that the caller can tell whether it is out of date; 0 at first
-    Front front                # of the usable nodes. It omits the resource "pods", since each has room for a Pod
+    Front front                # of ``usable_rows``. It omits the resource "pods", since each has room for a Pod
     int64_t *total_R           # the sum of the free amounts of all its nodes; computed only if there are gangs
-    int32_t *usable_rows       # the *usable* nodes: those that have at least ``Summaries.smallest_R`` free
+    int32_t *usable_rows       # the nodes that have at least ``Summaries.smallest_R`` free
     Py_ssize_t usable_count, usable_capacity
 
 

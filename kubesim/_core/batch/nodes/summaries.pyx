@@ -1,6 +1,6 @@
 """Reduce the free resources of many nodes to a few vectors, so that a batch queue can rule out a job without testing each node.
 
-The main part of a summary is the *Pareto front* of the nodes, which fronts.pxd explains.
+The main part of a summary is the Pareto front of the nodes' free amounts (fronts.pxd).
 
 Each *partition*, the nodes that a group of jobs may use, has a summary of its own. With a single summary, one idle pool of nodes
 would keep the queue from ruling out the jobs that wait for a full pool.

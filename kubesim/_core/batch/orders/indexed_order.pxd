@@ -9,18 +9,18 @@ from kubesim._core.batch.orders.order cimport Order
 
 
 cdef struct Subtree:
-    int32_t position           # the lowest position of its visible members, or NO_POSITION
+    int32_t position           # the lowest position of its members that are not hidden, or NO_POSITION
     int32_t parent             # -1 for the root
     int32_t right              # its right child, or 0 in a leaf. The left child is the next subtree
-    int32_t start, end         # its range of ``slots``
+    int32_t start, end         # its range of ``entries``
     int32_t owner, partition   # the one that all its jobs share, or SEVERAL
-    int64_t too_large_at       # ``partitions.version`` when a search last found all its visible members too large, or 0
+    int64_t too_large_at       # ``partitions.version`` when a search last found all its members too large or hidden, or 0
 
 
-cdef struct Slot:  # a job's place in the tree
+cdef struct Entry:  # a job's place in the tree
     int32_t job
     int32_t leaf
-    int32_t position  # NO_POSITION unless the job is visible
+    int32_t position  # NO_POSITION unless the job is a member, and is not hidden
 
 
 @cython.final
@@ -30,8 +30,8 @@ cdef class IndexedOrder(Order):
     cdef Subtree *subtrees      # in pre-order
     cdef Py_ssize_t subtree_count
     cdef int64_t *minimum_TX    # the minimum profile of each subtree's members, and one more row as scratch space
-    cdef Slot *slots            # sorted by code
-    cdef int32_t *slot_J
+    cdef Entry *entries         # sorted by code
+    cdef int32_t *entry_J
     cdef int32_t *job_by_position
     cdef Py_ssize_t member_count
     cdef uint8_t *is_taken_J

@@ -1,12 +1,12 @@
 """``IndexedOrder``: find the first job of a batch queue that may start, without looking at most of the others.
 
-All jobs of the trace are in a fixed binary tree that keeps similar ones together. Each job has a fixed *position* in the queue's order, and
-the *members* are those that wait now. Each subtree stores the lowest position of its members, and the minimum of their *profiles*, the
+All jobs of the trace are in a fixed binary tree that keeps similar ones together. The queue's order is fixed too, and the *members* are the
+jobs that wait now. Each subtree stores the position of its first member in that order, and the minimum of its members' *profiles*, the
 vectors by which a ``JobFilter`` checks them. For example, jobs with (8, 16) and (12, 4) of cpu and memory have the minimum (8, 4). If no
 node has that much free, a search skips both.
 
-``take`` hides a member from later searches until ``rewind``. The other members are *visible*. A hidden member counts in the minimum
-profiles, but not in the lowest positions.
+``take`` hides a member from later searches until ``rewind``. A hidden member counts in the minimum profiles, but searches see only the
+visible ones.
 
 A subtree whose members were all too large is not searched again until it gets a new member, or a node of their *partition* (the nodes that
 they may use) gains free resources.
@@ -47,11 +47,11 @@ cdef class IndexedOrder(Order):
         position_J: Each job's position in the order.
         code_J: A non-negative number for each job. The tree splits the jobs by the highest bit in which their codes differ. The search is
             fastest if the bits give the partition first, then the owner, and then the profile.
-        group_shift: Jobs with an equal ``code >> group_shift`` are a *group*. Each group gets a subtree of its own.
+        group_shift: The jobs with an equal ``code >> group_shift`` get a subtree of their own.
     """
 
     def __init__(self, JobFilter job_filter not None, position_J, code_J, int group_shift=63):
-        cdef Py_ssize_t slot, job, count = len(position_J)
+        cdef Py_ssize_t entry, job, count = len(position_J)
         self.job_filter = job_filter
         self.partitions = job_filter.resources.partitions if job_filter.size_width else None
         self.position_J = position_J
@@ -60,23 +60,23 @@ cdef class IndexedOrder(Order):
         self.is_taken_J = <uint8_t *> zeroed(count)
         self.taken = <int32_t *> zeroed(count * sizeof(int32_t))
         allocate_bits(&self.untaken, count)
-        self.slots = <Slot *> zeroed(count * sizeof(Slot))
-        self.slot_J = <int32_t *> zeroed(count * sizeof(int32_t))
+        self.entries = <Entry *> zeroed(count * sizeof(Entry))
+        self.entry_J = <int32_t *> zeroed(count * sizeof(int32_t))
         self.job_by_position = <int32_t *> zeroed(count * sizeof(int32_t))
         by_code = code_J.argsort(kind="stable")
         cdef const Py_ssize_t *jobs = <Py_ssize_t *> memory_of(by_code, count * sizeof(Py_ssize_t))
-        for slot in range(count):
-            job = jobs[slot]
-            self.slots[slot] = Slot(job, ROOT, NO_POSITION)
-            self.slot_J[job] = slot
+        for entry in range(count):
+            job = jobs[entry]
+            self.entries[entry] = Entry(job, ROOT, NO_POSITION)
+            self.entry_J[job] = entry
             self.job_by_position[self.position_J[job]] = job
         build_tree(self, code_J.take(by_code))
 
     def __dealloc__(self):
         PyMem_Free(self.subtrees)
         PyMem_Free(self.minimum_TX)
-        PyMem_Free(self.slots)
-        PyMem_Free(self.slot_J)
+        PyMem_Free(self.entries)
+        PyMem_Free(self.entry_J)
         PyMem_Free(self.job_by_position)
         PyMem_Free(self.is_taken_J)
         PyMem_Free(self.taken)
@@ -91,7 +91,7 @@ cdef class IndexedOrder(Order):
         if self.job_filter.width and is_member and self.job_filter.quota is None:  # only a demand for quota can grow
             lower_minima(self, job)
         elif self.job_filter.width:
-            update_minima(self, self.slots[self.slot_J[job]].leaf)
+            update_minima(self, self.entries[self.entry_J[job]].leaf)
         if not is_member:
             hide(self, job)
         elif not self.is_taken_J[job]:
@@ -162,7 +162,7 @@ cdef int build_tree(IndexedOrder self, sorted_codes) except -1:
 
 
 cdef Subtree *add_subtree(IndexedOrder self, const int64_t *codes, Py_ssize_t start, Py_ssize_t end, Py_ssize_t parent) noexcept:
-    """Build the subtree of a range of slots."""
+    """Build the subtree of a range of entries."""
     cdef Py_ssize_t index = self.subtree_count
     cdef Subtree *subtree = &self.subtrees[index]
     self.subtree_count += 1
@@ -181,15 +181,15 @@ cdef Subtree *add_subtree(IndexedOrder self, const int64_t *codes, Py_ssize_t st
 
 cdef void fill_leaf(IndexedOrder self, Py_ssize_t index) noexcept:
     cdef Subtree *leaf = &self.subtrees[index]
-    cdef Py_ssize_t slot, owner, partition
-    for slot in range(leaf.start, leaf.end):
-        self.slots[slot].leaf = index
+    cdef Py_ssize_t entry, owner, partition
+    for entry in range(leaf.start, leaf.end):
+        self.entries[entry].leaf = index
         if self.job_filter.quota is not None:
-            owner = self.job_filter.quota.owner_J[self.slots[slot].job]
-            leaf.owner = owner if slot == leaf.start else common(leaf.owner, owner)
+            owner = self.job_filter.quota.owner_J[self.entries[entry].job]
+            leaf.owner = owner if entry == leaf.start else common(leaf.owner, owner)
         if self.partitions is not None:
-            partition = partition_of(self.job_filter.resources, self.slots[slot].job)
-            leaf.partition = partition if slot == leaf.start else common(leaf.partition, partition)
+            partition = partition_of(self.job_filter.resources, self.entries[entry].job)
+            leaf.partition = partition if entry == leaf.start else common(leaf.partition, partition)
 
 
 # ---- searching ---------------------------------------------------------------------------------------------------------------
@@ -238,15 +238,15 @@ cdef inline bint is_still_too_large(IndexedOrder self, const Subtree *subtree) n
 
 cdef inline bint search_leaf(IndexedOrder self, const Subtree *leaf) except -1:
     cdef bint are_all_too_large = True
-    cdef Slot slot
+    cdef Entry entry
     cdef int verdict
-    for slot in self.slots[leaf.start : leaf.end]:
-        if slot.position < self.best_position:
-            verdict = self.job_filter.check_job(slot.job)
+    for entry in self.entries[leaf.start : leaf.end]:
+        if entry.position < self.best_position:
+            verdict = self.job_filter.check_job(entry.job)
             are_all_too_large &= verdict == TOO_LARGE
             if verdict == PASSES:
-                self.best_position = slot.position
-        elif slot.position != NO_POSITION:
+                self.best_position = entry.position
+        elif entry.position != NO_POSITION:
             are_all_too_large = False
     return are_all_too_large
 
@@ -272,15 +272,15 @@ cdef bint list_subtree(IndexedOrder self, Py_ssize_t index, Listing *listing) ex
 
 cdef inline bint list_leaf(IndexedOrder self, const Subtree *leaf, Listing *listing) except -1:
     cdef bint are_all_too_large = True
-    cdef Slot slot
+    cdef Entry entry
     cdef int verdict
-    for slot in self.slots[leaf.start : leaf.end]:
-        if slot.position == NO_POSITION:
+    for entry in self.entries[leaf.start : leaf.end]:
+        if entry.position == NO_POSITION:
             continue
-        verdict = self.job_filter.check_job(slot.job)
+        verdict = self.job_filter.check_job(entry.job)
         are_all_too_large &= verdict == TOO_LARGE
         if verdict == PASSES and listing.count < listing.count_max:
-            listing.jobs[listing.count] = slot.job
+            listing.jobs[listing.count] = entry.job
         listing.count += verdict == PASSES
     return are_all_too_large
 
@@ -288,14 +288,14 @@ cdef inline bint list_leaf(IndexedOrder self, const Subtree *leaf, Listing *list
 cdef int64_t *write_positions(IndexedOrder self, Py_ssize_t index, int64_t *positions) noexcept:
     """Write the positions of a subtree's visible members, and return the address after the last."""
     cdef const Subtree *subtree = &self.subtrees[index]
-    cdef Slot slot
+    cdef Entry entry
     if subtree.position == NO_POSITION:
         return positions
     if subtree.right:
         return write_positions(self, subtree.right, write_positions(self, index + 1, positions))
-    for slot in self.slots[subtree.start : subtree.end]:
-        if slot.position != NO_POSITION:
-            positions[0] = slot.position
+    for entry in self.entries[subtree.start : subtree.end]:
+        if entry.position != NO_POSITION:
+            positions[0] = entry.position
             positions += 1
     return positions
 
@@ -307,24 +307,24 @@ cdef inline int64_t *minimum_of(IndexedOrder self, Py_ssize_t index) noexcept:
 
 
 cdef inline void show(IndexedOrder self, Py_ssize_t job) noexcept:
-    cdef Slot *slot = &self.slots[self.slot_J[job]]
-    cdef Py_ssize_t index = slot.leaf
-    if slot.position != NO_POSITION:
+    cdef Entry *entry = &self.entries[self.entry_J[job]]
+    cdef Py_ssize_t index = entry.leaf
+    if entry.position != NO_POSITION:
         return
-    slot.position = self.position_J[job]
+    entry.position = self.position_J[job]
     while index >= 0:
-        self.subtrees[index].position = min(self.subtrees[index].position, slot.position)
+        self.subtrees[index].position = min(self.subtrees[index].position, entry.position)
         self.subtrees[index].too_large_at = 0
         index = self.subtrees[index].parent
 
 
 cdef inline void hide(IndexedOrder self, Py_ssize_t job) noexcept:
-    cdef Slot *slot = &self.slots[self.slot_J[job]]
-    cdef Py_ssize_t index = slot.leaf
-    cdef int32_t position = slot.position
+    cdef Entry *entry = &self.entries[self.entry_J[job]]
+    cdef Py_ssize_t index = entry.leaf
+    cdef int32_t position = entry.position
     if position == NO_POSITION:
         return
-    slot.position = NO_POSITION
+    entry.position = NO_POSITION
     while index >= 0 and self.subtrees[index].position == position:
         self.subtrees[index].position = lowest_position(self, index)
         index = self.subtrees[index].parent
@@ -333,18 +333,18 @@ cdef inline void hide(IndexedOrder self, Py_ssize_t job) noexcept:
 cdef inline int32_t lowest_position(IndexedOrder self, Py_ssize_t index) noexcept:
     cdef const Subtree *subtree = &self.subtrees[index]
     cdef int32_t position = NO_POSITION
-    cdef Slot slot
+    cdef Entry entry
     if subtree.right:
         return min(self.subtrees[index + 1].position, self.subtrees[subtree.right].position)
-    for slot in self.slots[subtree.start : subtree.end]:
-        position = min(position, slot.position)
+    for entry in self.entries[subtree.start : subtree.end]:
+        position = min(position, entry.position)
     return position
 
 
 cdef void lower_minima(IndexedOrder self, Py_ssize_t job) noexcept:
     """Include a job's profile in the minimum profiles of its leaf and of the ancestors, until one stays the same."""
     cdef const int64_t *profile = self.job_filter.profile_of(job)
-    cdef Py_ssize_t index = self.slots[self.slot_J[job]].leaf
+    cdef Py_ssize_t index = self.entries[self.entry_J[job]].leaf
     while index >= 0 and set_minimum(minimum_of(self, index), minimum_of(self, index), profile, self.job_filter.width):
         index = self.subtrees[index].parent
 
@@ -353,12 +353,12 @@ cdef void update_minima(IndexedOrder self, Py_ssize_t leaf) noexcept:
     """Recompute the minimum profile of a leaf and of its ancestors, until one stays the same."""
     cdef Py_ssize_t column, right, index = leaf, width = self.job_filter.width
     cdef int64_t *of_leaf = minimum_of(self, self.subtree_count)
-    cdef Slot slot
+    cdef Entry entry
     for column in range(width):
         of_leaf[column] = INT64_MAX
-    for slot in self.slots[self.subtrees[leaf].start : self.subtrees[leaf].end]:
-        if self.is_member_J[slot.job]:
-            set_minimum(of_leaf, of_leaf, self.job_filter.profile_of(slot.job), width)
+    for entry in self.entries[self.subtrees[leaf].start : self.subtrees[leaf].end]:
+        if self.is_member_J[entry.job]:
+            set_minimum(of_leaf, of_leaf, self.job_filter.profile_of(entry.job), width)
     cdef bint has_changed = set_minimum(minimum_of(self, leaf), of_leaf, of_leaf, width)
     while has_changed and index != ROOT:
         index = self.subtrees[index].parent
@@ -382,9 +382,9 @@ cdef inline Py_ssize_t common(Py_ssize_t first, Py_ssize_t second) noexcept:
 
 
 cdef Py_ssize_t split(const int64_t *codes, Py_ssize_t start, Py_ssize_t end) noexcept:
-    """Split a range of sorted codes by the highest bit in which they differ, and return the slot of the first that has this bit set.
+    """Split a range of sorted codes by the highest bit in which they differ, and return the index of the first that has this bit set.
 
-    For 0b100, 0b101 and 0b110, that is the slot of 0b110. If all codes are equal, return the middle of the range.
+    For 0b100, 0b101 and 0b110, that is the index of 0b110. If all codes are equal, return the middle of the range.
     """
     cdef Py_ssize_t middle, low = start, high = end - 1
     cdef int64_t first = codes[low], last = codes[high]

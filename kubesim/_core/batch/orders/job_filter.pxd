@@ -46,8 +46,8 @@ cdef class JobFilter:
     cdef Py_ssize_t unreserved_bytes
     cdef Summaries unreserved
     cdef int64_t unreserved_version    # counts the calls of ``check_free``
-    cdef Py_ssize_t asked_count        # the questions that the nodes have answered since then, in place of a summary
-    cdef Py_ssize_t roomy_slot         # the slot (partitions.pxd) of the node on which such a question last found room
+    cdef Py_ssize_t asked_count        # the Pods that were tested on the nodes since then, in place of a summary
+    cdef Py_ssize_t roomy_entry        # where in ``Partitions.rows`` such a test last found room
 
     cdef void reset(self, bint checks_quota, bint may_borrow) noexcept
     cdef void skip_owner(self, Py_ssize_t owner) noexcept

@@ -1,8 +1,3 @@
-"""Type stubs for the test that rules out jobs that cannot start. The .pyx file of the same name has the documentation.
-
-Array suffixes give the dimensions: J jobs, X columns of a job's size (its estimated run time and its requests).
-"""
-
 import numpy as np
 from numpy.typing import NDArray
 

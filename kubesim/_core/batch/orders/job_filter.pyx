@@ -26,19 +26,19 @@ from kubesim._core.replay.position cimport ENDLESS
 import numpy as np
 
 cdef enum:
-    ROWS_PER_QUESTION = 8  # summarising this many nodes costs about as much as asking all nodes about one Pod
+    ROWS_PER_POD = 8       # summarising this many nodes costs about as much as testing one Pod on all nodes
     ROWS_PER_JOB = 2       # summarising this many costs about as much as testing one job by its domains
     ASKED_ROWS_MIN = 16    # a smaller partition is always summarised
 
 
 cdef class QuotaGuard:
-    """The interface of owner_heads.pyx, which reserves the quota of each owner's first waiting job, its *head*."""
+    """The interface of owner_heads.pyx, which reserves the quota of the job at the head of each owner's queue."""
 
     cdef bint is_head(self, Py_ssize_t job) noexcept:
         return False
 
     cdef bint holds_back(self, Py_ssize_t owner, int64_t run_time_ns, const int64_t *demand_K, bint may_be_head) except -1:
-        """Return whether a job of an owner may not start now, for the head's sake. If so, no longer or larger one may."""
+        """Return whether a job of an owner would delay the head. If so, any longer or larger job would too."""
         raise NotImplementedError
 
 
@@ -188,11 +188,11 @@ cdef bint fits_finally(JobFilter self, const int64_t *size, Py_ssize_t partition
 
 
 cdef inline bint prefers_nodes(JobFilter self, const int64_t *size, Py_ssize_t partition) noexcept:
-    """Return whether it is too early for a new summary. A short queue asks only a few questions before the nodes change again."""
+    """Return whether it is too early for a new summary. A short queue tests only a few jobs before the nodes change again."""
     if not self.resources.is_indexed or goes_by_domains(self):
         return False
-    cdef int64_t question_count = self.asked_count + size[<int> POD_COUNT]
-    return ASKED_ROWS_MIN + question_count * ROWS_PER_QUESTION <= self.resources.partitions.items[partition].row_count
+    cdef int64_t pod_count = self.asked_count + size[<int> POD_COUNT]
+    return ASKED_ROWS_MIN + pod_count * ROWS_PER_POD <= self.resources.partitions.items[partition].row_count
 
 
 cdef bint ask_nodes(JobFilter self, const int64_t *size, Py_ssize_t partition, bint is_unreserved) noexcept:
@@ -202,14 +202,14 @@ cdef bint ask_nodes(JobFilter self, const int64_t *size, Py_ssize_t partition, b
     cdef int64_t total = 0
     self.asked_count += request.count
     self.resources.shortcuts.filtered_by_nodes += 1
-    # A search of the queue asks about many similar sizes in a row, so the node that had room for the last one usually has room again.
-    cdef Py_ssize_t position = self.roomy_slot - nodes.first_slot
+    # A search of the queue tests many similar sizes in a row, so the node that had room for the last one usually has room again.
+    cdef Py_ssize_t position = self.roomy_entry - nodes.first_entry
     if 0 <= position < nodes.row_count and count_on(self, nodes.rows[position], &request, is_unreserved) >= request.count:
         return True
     position = -1
     while total < request.count and (position := self.resources.next_with_room(&request, position + 1)) >= 0:
         total += count_on(self, nodes.rows[position], &request, is_unreserved)
-        self.roomy_slot = nodes.first_slot + position
+        self.roomy_entry = nodes.first_entry + position
     return total >= request.count
 
 

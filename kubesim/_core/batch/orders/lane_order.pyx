@@ -7,7 +7,7 @@ wait now, and grows and shrinks with them (lane_tree.pxi). So it need not know t
 A *lane* is a subtree with similar jobs of one owner. When that owner's share changes, the order within the lane stays the same. The
 subtrees above the lanes have lower bounds for the shares of their owners (lane_shares.pxi).
 
-``take`` hides a member from later searches until ``rewind``. The other members are *visible*.
+``take`` hides a member from later searches until ``rewind``. Searches see only the visible members.
 
 Array suffixes: J jobs, O owners, T subtrees, X columns of a profile (job_filter.pyx), Q members.
 """
@@ -43,7 +43,7 @@ cdef enum:
 cdef struct Subtree:
     Ranked first              # the first of its visible members, whatever the shares; or ``NO_MEMBER``
     int64_t too_large_at      # ``partitions.version`` when a search last found all its visible members too large, or 0
-    int32_t bit               # the first bit in which its members' codes (lane_tree.pxi) differ; LEAF for a single member
+    int32_t bit               # the first bit in which its members' sort codes (lane_tree.pxi) differ; LEAF for a single member
     int32_t parent            # in an unused subtree, this links to the next unused one
     int32_t children[2]       # by the value of that bit
     int32_t owner, partition  # the one that all its members share, or SEVERAL

@@ -11,8 +11,8 @@
 # A search finds job 1, and skips the lanes of A and C. That job starts, and B's share grows to 1, which changes no bound. So the next
 # search enters the subtree of A and B again, finds job 0, and tightens the bound to (0.75, 0). C precedes that, so it returns job 2.
 #
-# The order yields the same jobs as a ``RankedOrder`` with the same keys would. Keys change only at a *ranking* (``begin`` or
-# ``rank_again``), and a job that joins is not yielded before the next ranking.
+# The order yields the same jobs as a ``RankedOrder`` with the same keys would. Keys change only when ``begin`` or ``rank_again`` ranks the
+# jobs, and a job that joins is not yielded before then.
 
 cdef Key BEFORE_ALL = Key(INT32_MAX, 0, 0, 0)
 cdef Key AFTER_ALL = Key(<int64_t> INT32_MIN - 1, 0, 0, NO_JOB)
@@ -119,7 +119,7 @@ cdef inline Key bound_of(LaneOrder self, Py_ssize_t index) noexcept:
     if subtree.owner == SEVERAL:
         return self.bound_T[index]
     cdef const Account *account = &self.shares.accounts[subtree.owner]
-    return Key(subtree.first.priority, account.floor, account.held_share, subtree.first.job)
+    return Key(subtree.first.priority, account.lower_bound, account.held_share, subtree.first.job)
 
 
 cdef void carry_bound_up(LaneOrder self, Py_ssize_t lane) noexcept:
@@ -225,7 +225,10 @@ cdef bint passes_other_jobs(LaneOrder self, Py_ssize_t owner, float low, float h
     for other in self.waiting[: self.waiting_count]:
         account = &self.shares.accounts[other]
         # The operator ``|`` leaves a single branch, which is easy to predict.
-        if (account.floor > inflated_max) | (account.ceiling < inflated_min) | (account.held_share < low) | (account.held_share > high):
+        if (
+            (account.lower_bound > inflated_max) | (account.upper_bound < inflated_min)
+            | (account.held_share < low) | (account.held_share > high)
+        ):
             continue
         if other == owner or self.shares.used_share(other) != used_share:
             continue

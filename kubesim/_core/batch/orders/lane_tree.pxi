@@ -1,8 +1,8 @@
 # The tree of a ``LaneOrder``, which keeps similar jobs together. lane_order.pyx includes this file.
 #
-# It is a crit-bit tree. Each member is a leaf, and has a *code* of several words. Each other subtree splits its members by the first bit in
-# which their codes differ. For example, 0b100, 0b101 and 0b110 are split by the second bit, and the first two again by the third. So the
-# shape depends only on the present members, and needs no balancing.
+# It is a crit-bit tree. Each member is a leaf, which is sorted by a code of several words: its partition, owner, size and so on. Each other
+# subtree splits its members by the first bit in which their codes differ. For example, 0b100, 0b101 and 0b110 are split by the second bit,
+# and the first two again by the third. So the tree depends only on the present members, and needs no balancing.
 
 cdef extern from *:
     int leading_zeros "__builtin_clzll"(unsigned long long) noexcept nogil
@@ -25,9 +25,9 @@ cdef enum:
     EXPONENT_BITS = 7
     FRACTION_BITS = 4
     CLASS_BITS = 7  # of each column
-    # A *class* groups jobs of similar size across owners, so that the filter rules out the jobs of many owners at once. But an owner then
-    # has a lane per class, and a change of its share costs a step per lane. So the first owners, which tend to have the most jobs, have
-    # one lane for all sizes.
+    # CLASS_WORD groups jobs of similar size across owners, so that the filter rules out the jobs of many owners at once. But an owner then
+    # has a lane per size class, and a change of its share must update each lane. So the first owners, which tend to have the most jobs,
+    # have one lane for all sizes.
     CLASSLESS_OWNERS = 32  # shrinks to 1
 
 
@@ -115,7 +115,7 @@ cdef int insert(LaneOrder self, Py_ssize_t job) except -1:
 
 
 cdef int attach(LaneOrder self, Py_ssize_t leaf, const uint64_t *code) except -1:
-    """Add a hidden leaf to a tree that is not empty. A new subtree, its *fork*, joins it with the members that are most like it."""
+    """Add a hidden leaf to a tree that is not empty. A new parent joins it with the members that are most like it."""
     cdef uint64_t nearest_code[WORD_COUNT]
     cdef Py_ssize_t sibling = self.root
     while self.at(sibling).bit != LEAF:
@@ -126,10 +126,10 @@ cdef int attach(LaneOrder self, Py_ssize_t leaf, const uint64_t *code) except -1
         sibling = self.at(sibling).parent
 
     cdef Py_ssize_t index = new_subtree(self, code, bit)
-    cdef Subtree *fork = self.at(index)
-    fork.children[bit_of(code, bit)] = leaf
-    fork.children[not bit_of(code, bit)] = sibling
-    fork.first = self.at(sibling).first
+    cdef Subtree *branch = self.at(index)
+    branch.children[bit_of(code, bit)] = leaf
+    branch.children[not bit_of(code, bit)] = sibling
+    branch.first = self.at(sibling).first
     if self.shares is not None:
         self.bound_T[index] = bound_of(self, sibling)
     replace(self, sibling, index)
@@ -144,16 +144,16 @@ cdef int attach(LaneOrder self, Py_ssize_t leaf, const uint64_t *code) except -1
 cdef void remove(LaneOrder self, Py_ssize_t job) noexcept:
     cdef Py_ssize_t leaf = self.leaf_J[job]
     cdef Py_ssize_t index = self.at(leaf).parent
-    cdef const Subtree *fork = self.at(index)
+    cdef const Subtree *branch = self.at(index)
     self.leaf_J[job] = NO_SUBTREE
     self.leaf_count -= 1
     if is_lane(self, leaf):
         unlink_lane(self, leaf)
     if index:
-        replace(self, index, fork.children[fork.children[0] == leaf])
-        update_firsts(self, fork.parent)
-        update_minima(self, fork.parent)
-        update_ends(self, fork.parent)
+        replace(self, index, branch.children[branch.children[0] == leaf])
+        update_firsts(self, branch.parent)
+        update_minima(self, branch.parent)
+        update_ends(self, branch.parent)
         release(self, index)
     else:
         self.root = NO_SUBTREE
@@ -206,7 +206,7 @@ cdef inline void release(LaneOrder self, Py_ssize_t index) noexcept:
 cdef int allocate_subtrees(LaneOrder self, Py_ssize_t job_count) except -1:
     """Make room for a tree of all jobs. The operating system provides only the pages that the longest queue touches.
 
-    A search of a long queue mostly waits for memory. So a subtree and its minimum profile are one *record* of whole cache lines.
+    A search of a long queue mostly waits for memory. So a subtree and its minimum profile are stored together, in whole cache lines.
     """
     cdef Py_ssize_t count = 2 * job_count + 1
     cdef Py_ssize_t line_count = (sizeof(Subtree) + self.job_filter.width * sizeof(int64_t) - 1) // <int> CACHE_LINE_BYTES + 1

@@ -1,8 +1,8 @@
 """``LazyOrder``: yield the jobs of a batch queue in the order of a user's rank function, mostly without sorting them.
 
-Most decisions take only a few jobs: the first, and after that one is blocked, those that pass the ``JobFilter``. Each of these is
-*selected*, as the first passing job after the last one that was taken. In a long queue, an ``IndexedOrder`` lists the few jobs that pass,
-and only their keys are compared. The jobs are sorted only if a caller needs many of them.
+Most decisions take only a few jobs: the first, and after that one is blocked, those that pass the ``JobFilter``. So this works like a
+selection sort: it searches for the first passing job after the last one that was taken. In a long queue, an ``IndexedOrder`` lists the few
+jobs that pass, and only their keys are compared. The jobs are sorted only if a caller needs many of them.
 """
 
 cimport cython

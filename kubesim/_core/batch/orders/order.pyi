@@ -1,8 +1,3 @@
-"""Type stubs for the classes that yield the jobs of a batch queue in order. The .pyx file of the same name has the documentation.
-
-Array suffixes give the dimensions: J jobs, Q members.
-"""
-
 import numpy as np
 from numpy.typing import NDArray
 

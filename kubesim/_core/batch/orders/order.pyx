@@ -3,7 +3,7 @@
 An ``Order`` yields those of its *members* (the jobs that are currently in it) that pass a ``JobFilter``. The filter checks a job by its
 *profile*, a vector of its run time, its requests and its demand for its owner's quota. If a profile passes, so does every smaller one.
 
-``RankedOrder`` is a sorted list, whose order may change with each *decision* (one scheduling round of the queue). There are three other
+``RankedOrder`` is a sorted list, whose order may change with each *decision* (one pass over the queue). There are three other
 kinds of order:
 
 - ``IndexedOrder`` is known in advance, and has a tree that skips whole groups of jobs.

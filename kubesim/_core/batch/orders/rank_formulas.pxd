@@ -1,4 +1,3 @@
-# Declarations for rank_formulas.pyx.
 cimport cython
 
 from kubesim._core.batch.orders.rank_members cimport Members

@@ -66,7 +66,7 @@ cdef class RankFormulas(Formulas):
         self.reads_only_owners &= not self.compares and not self.formulas[self.count - 1].has_leading
 
     cdef const Formula *find(self, double now) except? NULL:
-        """Return the first formula whose guards hold, or NULL."""
+        """Return the first formula whose conditions hold, or NULL."""
         cdef Py_ssize_t number
         cdef Py_ssize_t owner_count = self.members.head_O.shape[0]
         cdef bint is_exact = True

@@ -1,6 +1,6 @@
 """``RankLog``: record the results of a user's rank function, so that a run can be repeated without calling the function again.
 
-A run that takes jobs through ``submit`` sometimes starts a new array loop, which repeats the run so far.
+An open run, which gets its jobs through ``submit``, sometimes starts a new array loop, which repeats the run so far.
 
 Only the order of a result matters, and that changes little from call to call. So the log keeps the order as a linked list, and records
 the links that each call has changed. If the order A B C D becomes A C D E, it records "A is followed by C", "D by E" and "E by none".
@@ -28,7 +28,7 @@ cdef enum:
 
 @cython.final
 cdef class RankLog:
-    """Hears of each ranking in each loop of one run."""
+    """Follows each ranking in each loop of one run."""
 
     cdef object entries
     cdef Py_ssize_t position       # where the entry for the next call begins; at the end of ``entries``, the function is called

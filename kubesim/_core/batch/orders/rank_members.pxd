@@ -1,4 +1,4 @@
-# Declarations for rank_members.pyx. Array suffixes: J jobs, O owners, Q the members.
+# Array suffixes: J jobs, O owners, Q the members.
 cimport cython
 from libc.stdint cimport int64_t
 

@@ -20,7 +20,7 @@ cdef class HoldingSet:
 cdef class Ranking:
     cdef object rank, keys, jobs_of
     cdef HoldingSet holdings_read
-    cdef object log             # the ``RankLog`` of a run that takes jobs, or None
+    cdef object log             # the ``RankLog`` of an open run, or None
     cdef object pacing, formulas  # only ranking.pyx knows their types, so that the other orders do not depend on those
     cdef Members members        # the jobs that the next call will rank
     cdef Ranked prepared_first  # the next ``first``, while ``RankFormulas.prepared`` is set

@@ -125,7 +125,7 @@ cdef class Ranking:
         If so, the caller must rank next, which takes over the keys.
         """
         cdef RankFormulas formulas = <RankFormulas> self.formulas
-        if formulas is None or not formulas.is_by_owner or now_ns != self.now_ns or not self.members.count or not formulas.premises.hold():
+        if formulas is None or not formulas.is_by_owner or now_ns != self.now_ns or not self.members.count or not formulas.guards.hold():
             return False
         cdef const Formula *formula = formulas.find(seconds_of(now_ns))
         if formula == NULL or not formula.has_score or not formulas.is_by_owner:
@@ -172,7 +172,7 @@ cdef bint rank_by_formula(Ranking self) except -1:
     cdef Pacing pacing = <Pacing> self.pacing
     if self.formulas is not None and (<RankFormulas> self.formulas).prepared != NULL:
         return take_prepared_keys(self)
-    if self.formulas is not None and not (<RankFormulas> self.formulas).premises.hold():
+    if self.formulas is not None and not (<RankFormulas> self.formulas).guards.hold():
         pacing.note_change()
         self.rank.note_change()
         self.formulas = None

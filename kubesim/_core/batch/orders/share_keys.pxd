@@ -1,7 +1,7 @@
 # The keys by which the queues "drf" and "fairshare" order their jobs, and the bounds by which a search skips many owners at once.
 #
-# A subtree's *bound* is a key that none of its visible members precedes. It may be too low. When a key grows, because a job has started or
-# time has passed, nothing is done until a search visits it and tightens the bound. Only a key that falls is carried up to the root at once.
+# Each subtree has a lower bound: a key that none of its visible members precedes. When a key grows, because a job has started or time has
+# passed, nothing is done until a search visits it and tightens the bound. Only a key that falls is carried up to the root at once.
 from libc.float cimport FLT_EPSILON, FLT_MAX, FLT_MIN
 from libc.math cimport exp
 from libc.stdint cimport int32_t, int64_t

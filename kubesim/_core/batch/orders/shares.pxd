@@ -11,12 +11,12 @@ cdef enum:
 
 cdef struct Account:
     double weight
-    float held_share        # as of the last ``update_held_share``
-    bint has_changed        # whether it is listed in ``changed``
-    int64_t settled_ns      # the time up to which ``used_OR`` counts
-    int64_t evaluated_ns    # the time of ``used_share``, or -1
+    float held_share                 # as of the last ``update_held_share``
+    bint has_changed                 # whether it is listed in ``changed``
+    int64_t settled_ns               # the time up to which ``used_OR`` counts
+    int64_t evaluated_ns             # the time of ``used_share``, or -1
     double used_share
-    double floor, ceiling   # bounds of its inflated share of usage, from ``evaluated_ns`` on
+    double lower_bound, upper_bound  # bounds of its inflated share of usage, from ``evaluated_ns`` on
 
 
 @cython.final

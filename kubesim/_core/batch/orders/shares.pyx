@@ -1,7 +1,7 @@
 """``FairShares``: the two shares by which the queues "drf" and "fairshare" order the owners of jobs.
 
-An owner's *holdings* are the requests of its Pods that have a node. Its *usage* is the integral of those over time, in which a second
-counts half once it is a half-life old. The *share* of either is::
+One is of what the owner's Pods on nodes request now. The other is of its usage: the integral of those requests over time, in which a second
+counts half once it is a half-life old. Both are weighted dominant shares, as in DRF::
 
     max over the resources of (amount / what all nodes have) / the owner's weight
 
@@ -82,7 +82,7 @@ cdef class FairShares:
         note_change(self, self.holdings.owner_P[pod])
 
     cdef bint advance(self, int64_t now_ns) except -1:
-        """Move on to a time. Return whether the earlier ``floor`` of each account has become invalid."""
+        """Move on to a time. Return whether the earlier ``lower_bound`` of each account has become invalid."""
         cdef bint has_new_totals = self.have_nodes_changed and update_totals(self)
         if not self.counts_usage:
             return False
@@ -126,8 +126,8 @@ cdef class FairShares:
             share = max(share, used_after(self, owner, resource, decay) / self.total_R[resource])
         account.evaluated_ns = self.now_ns
         account.used_share = share / account.weight
-        account.floor = account.used_share * self.inflation
-        account.ceiling = INFINITY if self.charged.pod_count_O[owner] else account.floor
+        account.lower_bound = account.used_share * self.inflation
+        account.upper_bound = INFINITY if self.charged.pod_count_O[owner] else account.lower_bound
         return <float> account.used_share
 
 
@@ -173,7 +173,7 @@ cdef void apply_charges(FairShares self) noexcept:
         if self.accounts[owner].settled_ns != time_ns:
             settle(self, owner, time_ns)
         self.charged.add(pod, pop(self.charges))
-        self.accounts[owner].ceiling = INFINITY
+        self.accounts[owner].upper_bound = INFINITY
 
 
 cdef void settle(FairShares self, Py_ssize_t owner, int64_t time_ns) noexcept:
@@ -201,5 +201,5 @@ cdef void forget_used_shares(FairShares self) noexcept:
     cdef Py_ssize_t owner
     for owner in range(self.owner_count):
         self.accounts[owner].evaluated_ns = -1
-        self.accounts[owner].floor = 0
-        self.accounts[owner].ceiling = INFINITY
+        self.accounts[owner].lower_bound = 0
+        self.accounts[owner].upper_bound = INFINITY

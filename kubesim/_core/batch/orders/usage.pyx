@@ -1,8 +1,7 @@
 """``OwnerUsage``: how much of one resource the jobs of each owner (a user or team) have used so far.
 
 A user's fair-share policy asks for this at each pass over a batch queue. So the sums are kept, and each read adds only the time since the
-last one, for the *watched* Pods: those that have had a node since then. The array suffix O is by owner, J by job, P by Pod and Q by
-queued job.
+last one, for the Pods that have had a node since then. The array suffix O is by owner, J by job, P by Pod and Q by queued job.
 
 ``DecayedUsage`` counts old usage for less. A policy may first ask for it at any time, so it reads the past in a ``ChargeLog``.
 """

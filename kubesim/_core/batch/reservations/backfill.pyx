@@ -1,10 +1,10 @@
 """EASY backfilling: the first unit that does not fit gets a reservation, and later ones may start if they do not delay it.
 
-forecast.pyx explains the terms. The reservation lasts for one pass over the queue. It is computed (*booked*) only when a later unit would
-otherwise start, and the two compete for nodes: their *partitions*, the nodes that they may use, overlap directly or through others.
+forecast.pyx explains the terms. The reservation lasts for one pass over the queue. It is computed only when a later unit would otherwise
+start, and the two compete for nodes: the sets of nodes that they may use overlap, directly or through others.
 
 With quotas, the reservation also holds the unit's share of its owner's quota. owner_heads.pyx protects the quota of the other owners'
-first jobs.
+first jobs. A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -38,7 +38,7 @@ cdef class EasyReservation:
     cdef bint offer(self, Py_ssize_t unit) except -1:
         """Note a blocked unit, and return whether any unit has the reservation.
 
-        A unit that will never fit, be it too large, ruled out by a filter or kept out by Pods without an end, does not get it.
+        A unit that will never fit, because of its size, a filter, or Pods that never end, does not get it.
         """
         if self.unit < 0 and self.forecast.will_fit(unit):
             self.unit = unit

@@ -5,17 +5,18 @@ in_order.pyx and forecast.pyx explain the terms. These are the rules:
 1. A unit that cannot start gets the earliest start that leaves all other reservations in place. It keeps that, with its nodes and quota.
 2. Each end begins a *round*, in which each reservation in turn is taken out and booked again around all the others. So it moves only to
    an earlier time. gains.pyx rules out most of those searches.
-3. A unit whose start has come is *due*, and starts on its reserved nodes, whoever scores.
-4. If a unit gets ahead of others in the order, all from there on are dropped and booked again. So are they if a unit misses its start,
-   and all are if the nodes change, or a Pod runs where or when it was not expected to. The first unit gets ahead of those of lower
-   priority if only their reservations keep it from starting. It does not evict the units that have overtaken it if it would wait for
-   a reservation without them.
-5. What a trial says may change at any time. So while a job waits that a filter has refused, each decision is a round.
+3. When its reserved start comes, a unit starts on its reserved nodes, whatever the scores say.
+4. If a unit gets ahead of others in the order, the reservations from there on are cancelled and booked again. The same happens if a unit
+   misses its start. All are booked again if the nodes change, or if a Pod runs where or when it was not expected to.
+5. The first unit gets ahead of those of lower priority if only their reservations keep it from starting. It does not preempt the units
+   that have overtaken it if it would wait for a reservation without them.
+6. What a trial says may change at any time. So while a job waits that a filter has refused, each decision is a round.
 
 For example, a node has 4 cores. A job of 1 has a limit of t=1000, and one of 3 ends at t=200. A waits for 4 cores, and gets t=1000. B waits
 for 2, for 300 s, and gets t=200. If the first job ends at t=100, A moves to t=500, and not to t=200, which would delay B.
 
 If owners may borrow quota, a pass goes through the reservations twice: first for the jobs within their owner's quota.
+A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -52,7 +53,7 @@ include "overtakers.pxi"
 
 @cython.final
 cdef class ConservativeStrategy(InOrderStrategy):
-    """Starts the units that are due, or that delay no reservation, and books the others.
+    """Starts the units whose reserved start has come, or that delay no reservation, and books the others.
 
     Args:
         kept: The reservations.
@@ -122,9 +123,9 @@ cdef class ConservativeStrategy(InOrderStrategy):
         return None if first == NULL else (first.unit, first.start_ns, self.kept.rows_of(first))
 
     cdef int rank_again(self, int64_t now_ns) except -1:
-        if not self.order.rank_again(now_ns):  # the pass goes on as in a fixed order, and keeps its time
+        if not self.order.rank_again(now_ns):  # the pass continues as in a fixed order, and keeps its time
             return 0
-        return self.begin_pass(now_ns, drops_all=False)  # an upset counts from the next decision on
+        return self.begin_pass(now_ns, drops_all=False)  # ``is_upset`` counts from the next decision on
 
     cdef int begin_pass(self, int64_t now_ns, bint drops_all) except -1:
         reset_pass(self, now_ns)
@@ -256,7 +257,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
         return verdict
 
     cdef int start_due(self, Reservation *reservation) except -1:
-        """Return where a unit that is due starts. If it cannot, drop the reservations from its own on, and return NOWHERE."""
+        """Return where a unit starts at its reserved time. If it cannot, drop the reservations from its own on, and return NOWHERE."""
         self.kept.hold(reservation, sign=-1)
         cdef int verdict = self.start_as_reserved(reservation)
         if verdict == NOWHERE and self.rebooking.has_refused:  # a trial may have ruled out only these nodes
@@ -290,7 +291,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
 
     cdef int start_anywhere(self, Reservation *reservation) except -1:
         """Return where a unit whose reservation is not held can start without delaying another."""
-        self.misfits.clear()  # they hold only while less and less is free
+        self.blocked_shapes.clear()  # they hold only while less and less is free
         cdef int verdict = where_to_start(self, reservation.unit)
         if verdict != NOWHERE:
             self.kept.give_up(reservation)
@@ -310,7 +311,7 @@ cdef class ConservativeStrategy(InOrderStrategy):
             self.kept.give_up(reservation)
         return ANYWHERE if self.resources.has_one_node else ON_ROWS
 
-    # ---- what upsets the reservations ----------------------------------------------------------------------------------------
+    # ---- what invalidates reservations ---------------------------------------------------------------------------------------
 
     cdef bint follow_speeds(self) except -1:
         """Follow the expected ends that speeds have changed. If a job now outlasts its estimate, drop all, and return True."""

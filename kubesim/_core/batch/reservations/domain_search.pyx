@@ -2,13 +2,14 @@
 
 The references are the timeline's own ``earliest``, ``reserve`` and ``fits_around``. timeline.pyx and domains.pyx explain the terms.
 
-A domain's *future* is a track of how many Pods of one kind fit there at each time. It is read from the nodes only after one of them has
-changed. Its minimum over a job's run time is only an upper *bound* of the room, since each Pod must stay on one node. For example, one node
-of a rack is free until t=50 and another from t=50. The future is then 1 throughout, but no Pod can run from t=0 to t=100. So if a
-reservation begins in a domain after the start that is being tried, the search *confirms* the bound by counting on each node. EASY never
-needs that, since it has no other reservation.
+For each domain, the track ``future`` has how many Pods of one kind fit there at each time. It is read from the nodes only after one of them
+has changed. Its minimum over a job's run time is only an upper bound of the room, since each Pod must stay on one node. For example, one
+node of a rack is free until t=50 and another from t=50. The track is then 1 throughout, but no Pod can run from t=0 to t=100. So if a
+reservation begins in a domain after the start that is being tried, the search counts again on each node. EASY never needs that, since it
+has no other reservation.
 
-In a future, ``last_ns`` is the start of the domain's last reservation, and ``pod_count`` is the bound. The array suffix D is for domains.
+In that track, ``last_ns`` is the start of the domain's last reservation, and ``pod_count`` is the bound. The array suffix D is for domains.
+A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -191,7 +192,7 @@ cdef inline bint are_equal(DomainSearch self, Py_ssize_t row, Py_ssize_t other) 
 
 
 cdef inline int add_nodes(DomainSearch self, Track *future, Py_ssize_t row, int64_t node_count) except -1:
-    """Add to a domain's future how many Pods fit at each time on ``node_count`` nodes that are equal to the one in ``row``."""
+    """Add to a domain's ``future`` how many Pods fit at each time on ``node_count`` nodes that are equal to the one in ``row``."""
     cdef const Track *track = &self.timeline.tracks[row]
     cdef Py_ssize_t index, column, width = self.timeline.width
     cdef int64_t *free_C = &self.timeline.running_free_C[0]
@@ -210,7 +211,7 @@ cdef inline int add_nodes(DomainSearch self, Track *future, Py_ssize_t row, int6
 
 
 cdef inline int64_t update_bound(DomainSearch self, Py_ssize_t domain) noexcept:
-    """Compute a domain's bound for the present start from its future. Return the next start from which it may hold another segment."""
+    """Compute a domain's bound for the present start from ``future``. Return the next start that may allow another segment."""
     cdef Track *future = &self.room_D[domain].future
     cdef int64_t until_ns = min(self.start_ns + self.length_ns - 1, future.last_ns)
     cdef int64_t count = 0

@@ -1,8 +1,8 @@
 # Let equal Pods that wait together, as those of a job array do, share one search for a start. conservative.pyx explains the terms.
 #
-# Two reservations of one Pod each are *equal* if they have the same requests, length, start and node, or are both UNBOOKED. Of consecutive
-# equal ones, only the first, the *leader*, gets a search. Its *followers* could not find an earlier start or a better node, so they get the
-# leader's start and node as long as that node has room.
+# Take consecutive reservations of one Pod each, with the same requests, length, start and node. Only the first, the leader, gets a search.
+# Those that follow it could not find an earlier start or a better node, so they get the leader's start and node as long as that node has
+# room. The same holds for consecutive equal Pods that are UNBOOKED.
 #
 # For example, 64 Pods are reserved on a node from t=900, and the first moves to t=300 on a node with room for 40. The next 39 follow it,
 # and the one after them is the next leader.

@@ -1,5 +1,5 @@
 # Declarations for forecast.pyx, which predicts when a unit can start, for both kinds of backfilling.
-# A *trial* is a dry run of the scheduler. ENDLESS is the time "never".
+# A *trial* is a dry run of the scheduler. ENDLESS is the time "never". A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.stdint cimport int64_t
 

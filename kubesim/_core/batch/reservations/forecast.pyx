@@ -1,8 +1,8 @@
 """``Forecast``: what backfilling expects to be free on the nodes and in the quotas, and when a waiting unit can therefore start.
 
-A *reservation* sets the resources of a unit aside from a future start, and is *booked* in the timelines. A later unit starts only if it
-delays no reservation. For example, with 2 CPUs free and the whole node reserved in an hour, a job of 2 CPUs may start if it takes 30
-minutes, but not if it takes two hours.
+A reservation sets the resources of a unit aside from a future start, and is recorded in the timelines of the nodes and quotas. A later unit
+starts only if it delays no reservation. For example, with 2 CPUs free and the whole node reserved in an hour, a job of 2 CPUs may start if
+it takes 30 minutes, but not if it takes two hours.
 
 backfill.pyx books one reservation in each pass over the queue (EASY), and reservations.pyx keeps one for each unit (conservative).
 
@@ -12,6 +12,7 @@ trial knows the running Pods but no reservation, so only the first such reservat
 then needs a *joint trial*, which places both units.
 
 The suffix of an array's name gives its length: J jobs, P Pods, N nodes. ENDLESS is the time "never".
+A unit is a gang, or one Pod of any other job. A row is a node's index.
 """
 
 cimport cython

@@ -1,4 +1,5 @@
 # Declarations for gains.pyx, which tells which kept reservations may be able to move. A node's *row* is its index.
+# Jobs that fit in the same places have the same shape.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint64_t
 

@@ -17,7 +17,7 @@ from kubesim._core.replay.position cimport ENDLESS
 
 cdef enum:  # powers of two
     GAINS_MAX = 1024  # shrinks to 4
-    SHAPE_SLOTS = 64  # shrinks to 2
+    SHAPES_MAX = 64   # shrinks to 2
 
 
 cdef struct SlideTests:  # what ``may_slide`` has found for one reservation; each field has the ``row_bit`` of some nodes
@@ -33,7 +33,7 @@ cdef class GainLog:
         self.gains = <Gain *> reallocate(NULL, GAINS_MAX * sizeof(Gain))
         self.rows = <int32_t *> reallocate(NULL, GAINS_MAX * sizeof(int32_t))
         self.nodes.rows = self.rows
-        self.nodes.first_slot = -1
+        self.nodes.first_entry = -1
 
     def __dealloc__(self):
         PyMem_Free(self.gains)
@@ -70,8 +70,8 @@ cdef class GainLog:
         cdef int64_t number, start_ns, before_ns
         cdef SlideTests slides = SlideTests(0, 0)
         if self.refusals == NULL:
-            self.refusals = <Refusal *> zeroed(<size_t> SHAPE_SLOTS * <size_t> GAINS_MAX * sizeof(Refusal))
-        cdef Refusal *refusals = self.refusals + (mover.shape & (<int> SHAPE_SLOTS - 1)) * <int> GAINS_MAX
+            self.refusals = <Refusal *> zeroed(<size_t> SHAPES_MAX * <size_t> GAINS_MAX * sizeof(Refusal))
+        cdef Refusal *refusals = self.refusals + (mover.shape & (<int> SHAPES_MAX - 1)) * <int> GAINS_MAX
         self.from_ns = ENDLESS
         self.before_ns = 0
         self.nodes.row_count = 0

@@ -1,10 +1,11 @@
 # Keep a backfilled unit from causing a preemption that delays a reservation. conservative.pyx explains the terms.
 #
-# The *overtakers* of a waiting unit are the Pods of lower priority that have started while it waited. For example, A has room now, but
-# waits because B is reserved before A would end. C, of lower priority, backfills in that room. If A evicted C, it would delay B.
+# A waiting unit may have been overtaken: Pods of lower priority have started while it waited. For example, A has room now, but waits
+# because B is reserved before A would end. C, of lower priority, backfills in that room. If A evicted C, it would delay B.
+# A unit is a gang, or one Pod of any other job.
 
 cdef bint would_wait_anyway(KeptReservations kept, Py_ssize_t unit, const int64_t[::1] since_ns_P) except -1:
-    """Return whether only its overtakers take a unit's room, and it would wait for a reservation without them."""
+    """Return whether only Pods that have overtaken a unit take its room, and it would wait for a reservation without them."""
     cdef Timeline timeline = kept.timeline
     cdef Py_ssize_t pod
     cdef list ends = [(pod, timeline.end_ns_P[pod]) for pod in overtakers_of(kept, unit, since_ns_P)]

@@ -1,4 +1,4 @@
-# Declarations for owner_heads.pyx, which reserves the quota of each owner's first waiting job, its *head*.
+# Declarations for owner_heads.pyx, which reserves the quota of the job at the head of each owner's queue.
 # ENDLESS is the time "never". Array suffixes: J jobs, O owners, K limited resources.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t

@@ -1,4 +1,4 @@
-"""With EASY backfilling, keep an owner's later jobs from taking the quota that its first waiting job, its *head*, needs.
+"""With EASY backfilling, keep an owner's later jobs from taking the quota that the job at the head of that owner's queue needs.
 
 A head reserves its quota, but no nodes, from the time at which the running jobs leave it enough. That may be now. A later job of its owner
 starts only if it ends by then, or fits in what the head leaves. For example, an owner has 6 cores, of which a job holds 4 until t=100, and
@@ -8,7 +8,7 @@ The head that has the reservation of backfill.pyx is left out, since that holds 
 A job that can never start reserves nothing, and the first of its owner's that can does so in its place.
 
 The order's filter asks about whole groups of an owner's jobs, so the queue is not scanned. The time is computed only when it asks.
-ENDLESS is the time "never". Array suffixes: J jobs, O owners, K limited resources.
+ENDLESS is the time "never". Array suffixes: J jobs, O owners, K limited resources. A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython

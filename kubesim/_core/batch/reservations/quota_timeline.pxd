@@ -1,5 +1,5 @@
 # Declarations for quota_timeline.pyx, which predicts the unused quota of each owner of jobs over time, for backfilling.
-# An *account* is a quota that a job must fit. ENDLESS is the time "never". Array suffixes: J jobs, K limited resources.
+# ENDLESS is the time "never". Array suffixes: J jobs, K limited resources. A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -8,7 +8,7 @@ from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.reservations.track cimport Track
 
 
-cdef struct QuotaAccount:
+cdef struct QuotaAccount:  # one owner's quota, or with borrowing that of all owners
     Track track               # only its changes and ``last_ns`` are used
     Py_ssize_t booking_count  # the units that have a reservation
     int64_t version           # grows whenever a job is charged or refunded, or is expected to end at another time

@@ -1,8 +1,8 @@
 """Predict the unused quota of each owner of jobs over time, so that backfilling reserves a blocked job's quota along with its nodes.
 
-An *account* is the quota that a job must fit: its owner's, or with borrowing that of all owners together. Like a node in timeline.pyx, each
-account has a ``Track`` of expected changes. For example, an owner has 6 cores, and a job of 5 has a reservation from t=100 to t=200. The
-changes are then (100, -5) and (200, +5). Another job of 2 cores may start now only if it ends by t=100, however many nodes are free.
+Each owner has a ``QuotaAccount``; with borrowing, all share one. Like a node in timeline.pyx, an account has a ``Track`` of expected
+changes. For example, an owner has 6 cores, and a job of 5 has a reservation from t=100 to t=200. The changes are then (100, -5) and
+(200, +5). Another job of 2 cores may start now only if it ends by t=100, however many nodes are free.
 
 A job holds its whole demand while any of its units (a gang, or one Pod of any other job) runs. So if two of its units are reserved from 100
 to 200 and from 150 to 300, the account has one booking, from 100 to 300.

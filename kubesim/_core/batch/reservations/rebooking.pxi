@@ -1,4 +1,5 @@
 # Find the start of one kept reservation: its first, or an earlier one than it has. conservative.pyx explains the terms.
+# A unit is a gang, or one Pod of any other job.
 
 cdef enum:
     GAINS_PER_NODE_MAX = 8  # with more gains to read, a search of all nodes costs less

@@ -1,10 +1,11 @@
 """``KeptReservations``: the reservation of each waiting unit, which conservative backfilling keeps from decision to decision.
 
 forecast.pyx explains the terms, and conservative.pyx has the rules. A reservation has a start, a *booking* on each of its nodes, and its
-owner's quota. ``hold`` puts those into the timelines, or takes them out while another start is searched for. A reservation that is
-*dropped* has none of them, and is UNBOOKED until its turn comes.
+owner's quota. ``hold`` puts those into the timelines, or takes them out while another start is searched for. ``drop_from`` cancels them,
+and the reservation is then UNBOOKED until its turn comes.
 
 A *gain* is room that a node gets sooner than was planned (gains.pyx). Array suffixes: J jobs, P Pods, C columns of a node.
+A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython

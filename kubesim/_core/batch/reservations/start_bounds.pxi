@@ -1,9 +1,10 @@
 # Cache the results of searches for a start, so that later searches can skip the times that have no room.
 # conservative.pyx explains the terms.
 #
-# If the earliest start of a job of 100 s is t=900, no job with equal requests that takes as long or longer can start before t=900. That
-# time is a *lower bound* for them. Further bookings only take room, so the bound holds until a node gains some. If a reservation then
-# frees room from t=950 on, a job of 100 s that starts after t=850 could use it, so the bound falls to t=850.
+# If the earliest start of a job of 100 s is t=900, that time is a lower bound for all jobs with equal requests that take as long or longer.
+# Further bookings only take room, so the bound holds until a node gains some. If a reservation then frees room from t=950 on, a job of 100
+# s that starts after t=850 could use it, so the bound falls to t=850.
+# A unit is a gang, or one Pod of any other job. Jobs that fit in the same places have the same shape.
 
 cdef enum:  # powers of two
     BOUND_SETS = 64  # shrinks to 2

@@ -1,5 +1,3 @@
-"""Type stubs for timeline.pyx, which predicts the free resources of each node over time, so that a batch queue can backfill."""
-
 from collections.abc import Iterable
 
 from kubesim._core.batch.nodes.final_room import FinalRoom

@@ -1,9 +1,9 @@
 """Predict the free resources of each node over time, so that a batch queue can backfill without delaying the jobs at its head.
 
-Each node has a ``Track``: the expected changes to its free resources, sorted by time. The end of a running Pod frees resources. A
-*reservation* for a job that does not fit yet takes them at its start and frees them at its end. For example, a node has 2 free CPUs, a Pod
-with 6 CPUs ends at t=10, and 7 CPUs are reserved from t=10 to t=30. The changes are then (10, -1) and (30, +7). A job that needs 2 CPUs may
-start now only if it ends by t=10. A Pod that has outlasted its estimate is expected to end immediately.
+Each node has a ``Track``: the expected changes to its free resources, sorted by time. The end of a running Pod frees resources. A job that
+does not fit yet can reserve them, from its start to its end. For example, a node has 2 free CPUs, a Pod with 6 CPUs ends at t=10, and 7
+CPUs are reserved from t=10 to t=30. The changes are then (10, -1) and (30, +7). A job that needs 2 CPUs may start now only if it ends by
+t=10. A Pod that has outlasted its estimate is expected to end immediately.
 
 In one pass over its jobs, the queue calls:
 
@@ -12,7 +12,7 @@ In one pass over its jobs, the queue calls:
 3. ``fits_around``, to test whether a later job can start now without delaying any reservation.
 
 A node's *row* is its index. ENDLESS is the time "never". The suffix of an array's name gives its dimensions: N nodes, P Pods, C columns
-(the resources, and then one for each GPU of a node).
+(the resources, and then one for each GPU of a node). A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython

@@ -2,9 +2,10 @@
 
 The references are the timeline's own ``earliest``, ``reserve`` and ``fits_around``, and timeline.pyx explains the terms.
 
-The *price* of room on a node is the first time at which it is free, however briefly. For example, a Pod needs 4 cores for 100 s. Node 0
-has them from t=20, but a reservation takes them from t=50 to t=300. Node 1 has them from t=70, and node 2 from t=90. The search visits
-node 0 first, for its price of 20, and finds the start t=300. Node 1 then gives t=70, so node 2 is too dear to be visited.
+The first time at which a node has the room free, however briefly, is a lower bound of the start there. For example, a Pod needs 4 cores for
+100 s. Node 0 has them from t=20, but a reservation takes them from t=50 to t=300. Node 1 has them from t=70, and node 2 from t=90. The
+search visits node 0 first, for its bound of 20, and finds the start t=300. Node 1 then gives t=70. Node 2 is free only from t=90, so the
+search skips it. A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -12,7 +13,7 @@ from libc.stdint cimport INT64_MAX, uint8_t
 from libc.string cimport memcpy
 
 from kubesim._core.batch.heap cimport Item, precedes
-from kubesim._core.batch.nodes.node_index cimport ANY_PRICE, FREE
+from kubesim._core.batch.nodes.node_index cimport ANY_BOUND, FREE_NOW
 from kubesim._core.batch.nodes.node_resources cimport ANYWHERE, WITHIN_LIMITS, NodeResources, add_scaled, added_to_total, begin_total
 from kubesim._core.batch.reservations.timeline cimport Booking, emptiness_of
 from kubesim._core.batch.reservations.track cimport Track, change_amounts, change_time
@@ -45,7 +46,7 @@ cdef class TimelineSearch(NodeIndex):
             self.resources.shortcuts.indexed_reservations += 1
             while (row := self.timeline.take_changed_row()) >= 0:
                 self.note_change(row)
-            self.search(request, price_min=FREE, price_max=ANY_PRICE)
+            self.search(request, bound_min=FREE_NOW, bound_max=ANY_BOUND)
         else:
             self.resources.shortcuts.scanned_reservations += 1
             self.request = request
@@ -65,7 +66,7 @@ cdef class TimelineSearch(NodeIndex):
         cdef Py_ssize_t index, width = self.timeline.width
         cdef int64_t *free_C = &self.timeline.running_free_C[0]
         memcpy(free_C, &self.resources.free_NC[row, 0], width * sizeof(int64_t))
-        self.offer(free_C, FREE)
+        self.offer(free_C, FREE_NOW)
         for index in range(track.count):
             add_scaled(free_C, change_amounts(track, index, width), 1, width)
             if self.offer(free_C, change_time(track, index, width)):
@@ -79,7 +80,7 @@ cdef class TimelineSearch(NodeIndex):
         if start_ns < self.best_ns or self.best_row < 0 or precedes(tie_breaker(self, row), tie_breaker(self, self.best_row)):
             self.best_ns = start_ns
             self.best_row = row
-            self.price_max = start_ns
+            self.bound_max = start_ns
         return 0
 
     cdef bint has_room(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept:
@@ -128,8 +129,8 @@ cdef class TimelineSearch(NodeIndex):
 
 
 cdef inline bint prefers_index(TimelineSearch self, const UnitRequest *request, int64_t before_ns) noexcept:
-    # By a later time, most nodes have had room. A list of nodes that is no partition has no slots in the index.
-    if not self.resources.is_indexed or self.from_ns != self.timeline.now_ns + 1 or request.partition.first_slot < 0:
+    # By a later time, most nodes have had room. A list of nodes that is no partition has no leaves in the index.
+    if not self.resources.is_indexed or self.from_ns != self.timeline.now_ns + 1 or request.partition.first_entry < 0:
         return False
     return before_ns == ENDLESS or self.resources.row_count >= INDEXED_MOVE_NODES_MIN
 

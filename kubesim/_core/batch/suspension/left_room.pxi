@@ -5,6 +5,7 @@
 #
 # That is rare, although the scheduler seldom agrees with the plan. So the queue is searched only if some *shape* of its jobs fits: jobs
 # with equal requests and allowed nodes have the same shape. Array suffixes: J jobs, S shapes, R resources.
+# A unit is a gang, or one Pod of any other job.
 
 
 @cython.final

@@ -1,11 +1,11 @@
 # Plan which units keep running, start or are suspended in a decision. suspending.pyx includes this file, and has the rules and the terms.
 #
 # A *partition* is the set of nodes that a group of jobs may use. Most jobs in a long queue cannot start. So after a few jobs fail to fit in
-# a partition, the plan computes a *summary*: upper bounds on the partition's unclaimed capacity. It then rules out the waiting jobs that
-# exceed these bounds, without testing them on the nodes.
+# a partition, the plan computes upper bounds of the partition's unclaimed capacity (summaries.pyx). It then rules out the waiting jobs that
+# exceed these bounds, without testing them on the nodes. A unit is a gang, or one Pod of any other job.
 
 cdef enum:
-    MISFITS_PER_SUMMARY = 4  # a summary costs about as much as testing this many jobs on the nodes
+    BLOCKED_PER_SUMMARY = 4  # a summary costs about as much as testing this many jobs on the nodes
 
 
 @cython.final
@@ -34,25 +34,25 @@ cdef class Plan:
     cdef Py_ssize_t running_count      # their number, or -1 until this plan needs them
     cdef int64_t[::1] decided_P        # per unit, the ``number`` of the last plan that handled it
     cdef Quota quota                   # charged with the jobs that the plan lets run; None without quotas
-    cdef Misfits misfits               # the shapes of the jobs that did not fit in this plan, which need no second test
+    cdef BlockedShapes blocked_shapes  # the shapes of the jobs that did not fit in this plan, which need no second test
     cdef int64_t[:, ::1] unclaimed_NC  # the capacity minus what the plan has assigned to earlier units
     cdef int64_t[:, ::1] free_NC       # that amount minus the usage of later running units; negative where one must be suspended
     cdef int64_t[:, ::1] vacated_NC    # scratch space: ``free_NC`` without the usage of the last running units
     cdef Summaries summaries           # upper bounds of ``unclaimed_NC``, where their version is ``number``
-    cdef int64_t[::1] misfit_counts    # by partition: the jobs that have failed a test on its nodes since its last summary
+    cdef int64_t[::1] blocked_counts   # by partition: the jobs that have failed a test on its nodes since its last summary
 
-    def __init__(self, FitTest fit, RankedOrder order, Misfits misfits, bint blocking, Quota quota):
+    def __init__(self, FitTest fit, RankedOrder order, BlockedShapes blocked_shapes, bint blocking, Quota quota):
         self.fit = fit
         self.resources = fit.resources
         self.jobs = fit.resources.jobs
-        self.misfits = misfits
+        self.blocked_shapes = blocked_shapes
         self.blocking = blocking
         self.final = fit.final
         self.quota = quota
         self.order = order
         self.size_JX = order.job_filter.size_JX
         self.summaries = Summaries(self.resources, self.size_JX)
-        self.misfit_counts = np.zeros(self.summaries.count, np.int64)
+        self.blocked_counts = np.zeros(self.summaries.count, np.int64)
         self.running_units, self.decided_P = np.zeros((2, self.jobs.job_P.shape[0]), np.int64)
         self.unclaimed_NC = self.free_NC = np.zeros((0, 0), np.int64)
         self.starts = []
@@ -87,7 +87,7 @@ cdef class Plan:
         copy_amounts(self.free_NC, resources.free_NC)
         self.number += 1
         self.running_count = -1
-        self.misfits.clear()
+        self.blocked_shapes.clear()
         if self.quota is not None:
             self.quota.reset()
         self.victims.clear()
@@ -156,7 +156,7 @@ cdef class Plan:
 
     cdef inline bint cannot_start(self, Py_ssize_t job) noexcept:
         """Return whether a job behind the first blocked unit is ruled out without a look at the nodes."""
-        if self.blocking or is_misfit(self.misfits, job, run_time_ns=0):  # run times matter only to backfilling
+        if self.blocking or has_blocked_shape(self.blocked_shapes, job, run_time_ns=0):  # run times matter only to backfilling
             return True
         cdef const Summary *summary = &self.summaries.items[partition_of(self.resources, job)]
         return summary.version == self.number and not may_hold(summary, &self.size_JX[job, 0])
@@ -187,13 +187,13 @@ cdef class Plan:
             self.skipped.append(unit)
         return True
 
-    cdef int note_misfit(self, Py_ssize_t job) except -1:
+    cdef int note_no_room(self, Py_ssize_t job) except -1:
         """Record that a job does not fit in what is unclaimed. From time to time, summarise its partition again."""
         cdef Py_ssize_t partition = partition_of(self.resources, job)
-        self.misfits.add(job, run_time_ns=0)
-        self.misfit_counts[partition] += 1
-        if self.misfit_counts[partition] == MISFITS_PER_SUMMARY:
-            self.misfit_counts[partition] = 0
+        self.blocked_shapes.add(job, run_time_ns=0)
+        self.blocked_counts[partition] += 1
+        if self.blocked_counts[partition] == BLOCKED_PER_SUMMARY:
+            self.blocked_counts[partition] = 0
             self.summaries.read(partition, &self.unclaimed_NC[0, 0], self.number)
         return 0
 
@@ -239,7 +239,7 @@ cdef class Plan:
             return False
         cdef UnitRequest request = resources.minimum_request(unit)
         if not holds(resources, &self.unclaimed_NC[0, 0], unit, &request):  # not all its Pods fit
-            self.note_misfit(job)
+            self.note_no_room(job)
             return False
         if is_refused(self.fit, unit):  # only the scheduler can tell on which nodes the job may run
             allowed_N = self.fit.trials.possible_rows(unit, resources.row_count, or_now=True).view(np.uint8)

@@ -1,5 +1,5 @@
 # Declarations for residents.pyx, which has the running Pods of each node in the order of a queue that suspends jobs.
-# Array suffixes: N nodes, C columns of a node.
+# Array suffixes: N nodes, C columns of a node. A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.math cimport INFINITY
 from libc.stdint cimport INT32_MAX, INT32_MIN, int32_t, int64_t
@@ -38,7 +38,7 @@ cdef class ResidentIndex(NodeIndex):
     cdef RankedOrder order
     cdef double drift             # the most by which the key of a running job grows in a second
     cdef double jump              # the most by which it grows beyond that, at a checkpoint
-    cdef bint prices_age          # whether keys may grow much more slowly, so that old prices are too low
+    cdef bint bounds_age          # whether keys may grow much more slowly, so that old bounds are too low
     cdef int64_t now_ns
     cdef Py_ssize_t row_count
     cdef Residents *residents_N

@@ -1,20 +1,20 @@
 """``ResidentIndex``: find the node on which a Pod displaces only the least important running Pods.
 
-The *residents* of a node are the Pods that run there. They give way from the last in the queue's order on.
-For example, the order is A, B, C, D, and each has 4 cores. A and D fill one node, and B and C another. A Pod of 4 cores goes to the first
-node, where it displaces D. A Pod of 8 cores goes to the second, since B comes after A.
+The Pods that run on a node give way from the last in the queue's order on. For example, the order is A, B, C, D, and each has 4 cores. A
+and D fill one node, and B and C another. A Pod of 4 cores goes to the first node, where it displaces D. A Pod of 8 cores goes to the
+second, since B comes after A.
 
-The order is by priority, and then by a *key*, such as the remaining time. The *price* of room is a number for the first Pod in the order
-that must give way, and is lower for a later one. Among jobs of priority 0, it is minus the key of that Pod's job.
+The order is by priority, and then by a key, such as the remaining time. The search minimises the importance of the first Pod in that order
+that must give way. Among jobs of priority 0, that importance is minus the key of the Pod's job.
 
-The keys of running jobs change all the time. The index only needs prices that are not too high, so a price uses the key extrapolated to
-time 0, at the highest rate at which it can grow. The exact keys then decide among the few nodes that are cheap enough.
+The keys of running jobs change all the time. The index only needs lower bounds, so it uses the key extrapolated to time 0, at the highest
+rate at which it can grow. The exact keys then decide among the few nodes that the bounds do not rule out.
 
 - An elapsed time grows by at most a second in a second.
-- If all jobs work steadily at speed 1, each remaining time falls at that rate. A job that has 50 s left at t=100 has the price -150, and
+- If all jobs work steadily at speed 1, each remaining time falls at that rate. A job that has 50 s left at t=100 has the bound -150, and
   still has it at t=120, with 30 s left. The index thus reads a node again only when its Pods change.
-- Otherwise a remaining time may stand still. That job then has the price -50, which is too low by t=120. So the node is read again once
-  a search has come to it.
+- Otherwise a remaining time may stand still. That job then has the bound -50, which is loose by t=120. So the node is read again once a
+  search has come to it.
 
 Array suffixes: N nodes, C columns of a node.
 """
@@ -26,18 +26,18 @@ from libc.string cimport memmove
 
 from kubesim._core.batch.jobs cimport unit_of
 from kubesim._core.batch.memory cimport zeroed
-from kubesim._core.batch.nodes.node_index cimport FREE
+from kubesim._core.batch.nodes.node_index cimport FREE_NOW
 from kubesim._core.batch.nodes.node_resources cimport NodeResources, add_scaled
 
 from kubesim._core.batch.jobs import ELAPSED, REMAINING
 
-cdef double KEY_MAX = 2.0**27        # larger keys, of over four years, share one price
+cdef double KEY_MAX = 2.0**27        # larger keys, of over four years, share one bound
 cdef double ROUNDING_SECONDS = 1e-4  # more than the error of an extrapolated key
 
 
 @cython.final
 cdef class ResidentIndex(NodeIndex):
-    """An index in which the price of room is the place of the first Pod that it displaces.
+    """An index of the nodes by the most important Pod that a request would displace there.
 
     The caller keeps ``now_ns`` up to date, and calls ``note_change`` for the nodes of a job that has lost work. ``is_steady`` says that
     each job with a node works at speed 1, without a break. Nodes may close and open again, but none may be added.
@@ -46,7 +46,7 @@ cdef class ResidentIndex(NodeIndex):
     def __init__(self, NodeResources resources not None, RankedOrder order not None, bint is_steady):
         NodeIndex.__init__(self, resources)
         self.order = order
-        self.prices_age = not is_steady
+        self.bounds_age = not is_steady
         if order.measure == ELAPSED:
             self.drift = 1
         elif order.measure == REMAINING and is_steady:
@@ -132,11 +132,11 @@ cdef class ResidentIndex(NodeIndex):
         self.best = vacancy_of(-1, claimant)
         if good_enough == NULL:
             self.good_enough = behind_all()
-            return self.search(request, price_min=FREE, price_max=price_above(self, claimant.place))
-        # With both limits at one price, all nodes that are cheap enough count as equal, and are visited in the order of their rows.
+            return self.search(request, bound_min=FREE_NOW, bound_max=bound_above(self, claimant.place))
+        # With both limits equal, all nodes within that limit count as equal, and are visited in the order of their rows.
         self.good_enough = good_enough[0]
-        cdef double accepted_price = price_above(self, good_enough.place)
-        return self.search(request, price_min=accepted_price, price_max=accepted_price)
+        cdef double accepted_bound = bound_above(self, good_enough.place)
+        return self.search(request, bound_min=accepted_bound, bound_max=accepted_bound)
 
     cdef int find_among(self, const UnitRequest *request, RankedPod claimant, const int32_t *rows, Py_ssize_t row_count) except -1:
         """As ``find`` without ``good_enough``, for a Pod that has no room outside some rows. They may be in any order."""
@@ -148,17 +148,17 @@ cdef class ResidentIndex(NodeIndex):
         for row in rows[:row_count]:
             has_free_room = self.best.row >= 0 and not self.best.displaced_count
             if request.allowed_N[row] and not (has_free_room and self.best.row < row):
-                self.residents_of(row)  # the node may have changed since its prices were read, so ``visit`` must not use them
+                self.residents_of(row)  # the node may have changed since its bounds were read, so ``visit`` must not use them
                 self.visit(row)
         return 0
 
     cdef int read_node(self, Py_ssize_t row) except -1:
         cdef const RankedStack *residents = self.residents_of(row)
         cdef RankedPod resident
-        self.offer(self.room_without(row, 0), FREE)
+        self.offer(self.room_without(row, 0), FREE_NOW)
         for resident in residents.items[: residents.count]:
             give_way(self, resident.pod)
-            if self.offer(self.room_C, price_of(self, resident.place, self.now_ns)):
+            if self.offer(self.room_C, bound_of(self, resident.place, self.now_ns)):
                 break
         return 0
 
@@ -166,10 +166,10 @@ cdef class ResidentIndex(NodeIndex):
         cdef Vacancy vacancy = vacancy_of(row, behind_all())
         cdef const RankedStack *residents
         if has_old_keys(self, row):
-            if not is_cheap_enough(self, row):
+            if not is_within_bound(self, row):
                 self.resources.shortcuts.unread_nodes += 1
                 return 0
-            if self.prices_age:  # or else every later search would come here too
+            if self.bounds_age:  # or else every later search would come here too
                 self.note_change(row)
         cdef const int64_t *room_C = self.room_without(row, 0)
         while not self.resources.count_on_node(room_C, self.request):
@@ -183,9 +183,9 @@ cdef class ResidentIndex(NodeIndex):
             give_way(self, vacancy.displaced.pod)
         self.best = vacancy
         if is_ahead(&vacancy.displaced, &self.good_enough):
-            self.price_max = min(self.price_max, price_above(self, vacancy.displaced.place))
+            self.bound_max = min(self.bound_max, bound_above(self, vacancy.displaced.place))
         else:
-            self.price_max = -INFINITY  # ends the search
+            self.bound_max = -INFINITY  # ends the search
         return 0
 
 
@@ -193,13 +193,13 @@ cdef inline bint has_old_keys(ResidentIndex self, Py_ssize_t row) noexcept:
     return self.order.measure >= 0 and self.residents_N[row].decision != self.order.decision
 
 
-cdef inline bint is_cheap_enough(ResidentIndex self, Py_ssize_t row) except -1:
-    """Return whether the request may cost at most ``price_max`` on a node, by the keys as last read. To read them again costs far more."""
+cdef inline bint is_within_bound(ResidentIndex self, Py_ssize_t row) except -1:
+    """Return whether a node's bound for the request is at most ``bound_max``, by the keys as last read. Reading them again is slow."""
     cdef const Residents *residents = &self.residents_N[row]
     cdef RankedPod resident
     self.room_without(row, 0)
     for resident in residents.stack.items[: residents.stack.count]:
-        if price_of(self, resident.place, residents.ranked_ns) > self.price_max:
+        if bound_of(self, resident.place, residents.ranked_ns) > self.bound_max:
             break
         give_way(self, resident.pod)
     return self.resources.count_on_node(self.room_C, self.request) > 0
@@ -225,13 +225,13 @@ cdef inline int give_way(ResidentIndex self, Py_ssize_t pod) except -1:
     return 0
 
 
-cdef inline double price_of(ResidentIndex self, Ranked place, int64_t ranked_ns) noexcept:
-    """Return the price of displacing a job that had this place at ``ranked_ns``."""
+cdef inline double bound_of(ResidentIndex self, Ranked place, int64_t ranked_ns) noexcept:
+    """Return the lower bound for displacing a job that had this place at ``ranked_ns``."""
     cdef double first_key = place.key - self.drift * ranked_ns * 1e-9
     return 2 * KEY_MAX * place.priority - min(max(first_key, -KEY_MAX), KEY_MAX)
 
 
-cdef inline double price_above(ResidentIndex self, Ranked place) noexcept:
-    """Return an upper bound of the prices in the index of the jobs from this place on."""
+cdef inline double bound_above(ResidentIndex self, Ranked place) noexcept:
+    """Return the highest bound that the index can have for the jobs from this place on."""
     place.key -= ROUNDING_SECONDS + self.jump
-    return price_of(self, place, self.now_ns)
+    return bound_of(self, place, self.now_ns)

@@ -1,31 +1,31 @@
 # Declarations for sparse_plan.pyx, which plans a decision of a queue that suspends jobs without going through the running jobs.
-# The array suffixes are M, the distinct sets of allowed nodes, and J the jobs.
+# The array suffixes are M, the distinct sets of allowed nodes, and J the jobs. A unit is a gang, or one Pod of any other job.
 cimport cython
 from libc.stdint cimport int32_t, int64_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.nodes.node_resources cimport NodeResources
 from kubesim._core.batch.orders.order cimport RankedOrder
-from kubesim._core.batch.suspension.lasting_misfits cimport LastingMisfits
+from kubesim._core.batch.suspension.blocked_jobs cimport BlockedJobs
 from kubesim._core.batch.suspension.residents cimport RankedPod, RankedStack, ResidentIndex
 
 cdef enum:
-    MISFITS_MAX = 15  # shrinks to 1
+    BLOCKED_MAX = 15  # shrinks to 1
 
 
-cdef struct SmallestMisfits:  # jobs that have not fitted in a plan, of which none is at least as large as another
+cdef struct SmallestBlocked:  # jobs that have not fitted in a plan, of which none is at least as large as another
     int64_t plan_number
     int32_t count
-    int32_t jobs[MISFITS_MAX]
+    int32_t jobs[BLOCKED_MAX]
 
 
 @cython.final
 cdef class SparsePlan:
     cdef Jobs jobs
     cdef NodeResources resources
-    cdef RankedOrder order         # has only the queued jobs, and of those not the lasting misfits
-    cdef LastingMisfits lasting
-    cdef bint keeps_misfits        # whether a job that has not fitted joins ``lasting``
+    cdef RankedOrder order         # has only the queued jobs, except those in ``blocked_jobs``
+    cdef BlockedJobs blocked_jobs
+    cdef bint keeps_blocked        # whether a job that has not fitted joins ``blocked_jobs``
     cdef dict stranded_keys        # if so: by job, the key of each victim of the last plan that has found no other nodes
     cdef ResidentIndex index       # has the running Pods
     cdef bint blocking
@@ -42,7 +42,7 @@ cdef class SparsePlan:
     # While a plan is made:
     cdef int64_t number            # counts the plans
     cdef RankedStack displaced     # the running Pods that the plan has yet to reach, and whose room was claimed; some may repeat
-    cdef SmallestMisfits *misfits_M
+    cdef SmallestBlocked *smallest_blocked_M
     cdef Py_ssize_t failed_job     # the last job of which a unit has not fitted, or -1. Its later units are left out
     cdef int64_t *claims           # see ``claim_at``
 

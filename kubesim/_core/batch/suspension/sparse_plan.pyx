@@ -1,12 +1,13 @@
 """Make the plan of a queue that suspends jobs, at a cost that depends on the waiting jobs, and not on the running ones or the nodes.
 
 The reference is plan.pxi; suspending.pyx explains the rules and the terms. A ``Plan`` goes through all running units, but one can become a
-victim only if an earlier unit has claimed its room. So this plan goes through the waiting units and the units that they *displace*, and
-asks a ``ResidentIndex`` for the nodes. A displaced unit may still keep running, if a victim before it frees more than was claimed.
+victim only if an earlier unit has claimed its room. So this plan goes through the waiting units and the running ones whose room they claim,
+and asks a ``ResidentIndex`` for the nodes. Such a displaced unit may still keep running, if a victim before it frees more than was claimed.
 
-A job that finds no room leaves the order for ``LastingMisfits``. Later plans look at it only if it fits on a node that has gained room.
+A job that finds no room leaves the order for ``BlockedJobs``. Later plans look at it only if it fits on a node that has gained room.
 
-The units of one job are *siblings*. Array suffixes: J jobs, N nodes, C columns of a node, M distinct sets of allowed nodes.
+Array suffixes: J jobs, N nodes, C columns of a node, M distinct sets of allowed nodes.
+A unit is a gang, or one Pod of any other job. A row is a node's index.
 """
 
 cimport cython
@@ -24,11 +25,11 @@ from kubesim._core.batch.suspension.residents cimport Vacancy, ahead_of_all, beh
 
 cdef enum:
     ROWS_PER_WORK = 8      # ``Plan`` tests about this many nodes in the time that the index takes for one subtree
-    VISITED_ROWS_MAX = 64  # a search of the index is faster than visits to more gained rows than this; shrinks to 1
+    VISITED_ROWS_MAX = 64  # a search of the index is faster than visits to more rows with gains than this; shrinks to 1
 
 cdef enum:  # what a plan does with a unit that needs nodes
     STARTS
-    NO_ROOM   # not even with the slack of a lasting misfit
+    NO_ROOM   # not even with ``BlockedJobs.slack``
     LEFT_OUT  # for any other reason
 
 
@@ -53,25 +54,25 @@ cdef class SparsePlan:
         # The key of a job is the mean over its units, so it falls more slowly while some of them wait.
         cdef bint has_other_rates = self.has_siblings or self.jobs.progress.speeds is not None or self.jobs.progress.checkpoint_cost_ns
         self.index = ResidentIndex(self.resources, order, is_steady=has_fixed_nodes and not has_other_rates)
-        self.lasting = LastingMisfits(self.index)
-        # If the keys of running jobs grow, time alone gives a waiting job more room. A blocking queue tests only one misfit anyway.
-        self.keeps_misfits = self.index.drift <= 0 and not blocking
+        self.blocked_jobs = BlockedJobs(self.index)
+        # If the keys of running jobs grow, time alone gives a waiting job more room. A blocking queue tests only one blocked job anyway.
+        self.keeps_blocked = self.index.drift <= 0 and not blocking
         self.layout_version = self.resources.layout_version
         self.stranded_keys = {}
         self.late_jobs = set()
         self.jobs.progress.set_back_jobs = set()
-        self.misfits_M = <SmallestMisfits *> zeroed(self.resources.allowed_MN.shape[0] * sizeof(SmallestMisfits))
+        self.smallest_blocked_M = <SmallestBlocked *> zeroed(self.resources.allowed_MN.shape[0] * sizeof(SmallestBlocked))
         make_room_for_claims(self, pod_count=1)
 
     def __dealloc__(self):
         PyMem_Free(self.displaced.items)
-        PyMem_Free(self.misfits_M)
+        PyMem_Free(self.smallest_blocked_M)
         PyMem_Free(self.claims)
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
         """Note that a unit has a new state. The caller then updates the order."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
-        self.lasting.discard(job)
+        self.blocked_jobs.discard(job)
         if self.jobs.state_P[unit] == WAITING and self.jobs.started_ns_J[job] < 0:
             self.late_jobs.add(job)
         return 0
@@ -79,7 +80,7 @@ cdef class SparsePlan:
     cdef void remove_pod(self, Py_ssize_t pod) noexcept:
         """Record that a Pod leaves its node, or will as a victim."""
         self.index.discard(pod)
-        self.lasting.note_gain(self.resources.row_P[pod])
+        self.blocked_jobs.note_gain(self.resources.row_P[pod])
 
     cdef int begin(self, int64_t now_ns) except -1:
         """Begin a decision, before the order does. Catch up with the jobs that have fallen back in the order, and with the nodes."""
@@ -92,13 +93,13 @@ cdef class SparsePlan:
             set_back_jobs.clear()
         if self.layout_version != self.resources.layout_version:  # any node may have gained room
             self.layout_version = self.resources.layout_version
-            return_misfits(self)
+            return_blocked_jobs(self)
         return 0
 
     cdef int retire(self) except -1:
         """Leave all queued jobs in the order, for ``Plan`` to take over."""
         self.jobs.progress.set_back_jobs = None
-        return return_misfits(self)
+        return return_blocked_jobs(self)
 
     cdef int resume(self) except -1:
         """Between two decisions, take over from ``Plan`` again. The caller takes the running jobs out of the order."""
@@ -130,9 +131,9 @@ cdef class SparsePlan:
             if not (self.order.is_resumed and waiting.job in self.late_jobs):
                 plan_waiting(self, first_queued(self, waiting), stranded_keys)
         plan_until(self, &end)
-        if self.lasting.count:
-            note_blocked(self, first_queued(self, self.lasting.place_Q[0]))
-        self.lasting.end_plan()
+        if self.blocked_jobs.count:
+            note_blocked(self, first_queued(self, self.blocked_jobs.place_Q[0]))
+        self.blocked_jobs.end_plan()
         forget_claims(self)
         starts.reverse()
         return self.first_blocked.unit
@@ -141,22 +142,22 @@ cdef class SparsePlan:
 cdef int note_setback(SparsePlan self, Py_ssize_t job) except -1:
     """Forget all that rests on the former key of a job that has lost work, or was charged for a restart."""
     cdef Py_ssize_t pod, row, first_pod = self.jobs.first_pod_J[job]
-    self.lasting.discard(job)
+    self.blocked_jobs.discard(job)
     self.order.update(job, self.jobs.queued_J[job] > 0)
     for pod in range(first_pod, first_pod + self.jobs.size_J[job]):
         if (row := self.resources.row_P[pod]) >= 0:
             self.resources.shortcuts.set_back_residents += 1
             self.index.note_change(row)
-            self.lasting.note_gain(row)
+            self.blocked_jobs.note_gain(row)
     return 0
 
 
-cdef int return_misfits(SparsePlan self) except -1:
-    """Put the lasting misfits back into the order, and forget where jobs have not fitted."""
-    cdef Ranked misfit
-    for misfit in self.lasting.place_Q[: self.lasting.count]:
-        self.order.update(misfit.job, is_member=True)
-    self.lasting.clear()
+cdef int return_blocked_jobs(SparsePlan self) except -1:
+    """Put the blocked jobs back into the order, and forget where jobs have not fitted."""
+    cdef Ranked blocked
+    for blocked in self.blocked_jobs.place_Q[: self.blocked_jobs.count]:
+        self.order.update(blocked.job, is_member=True)
+    self.blocked_jobs.clear()
     self.stranded_keys.clear()
     return 0
 
@@ -167,12 +168,12 @@ cdef inline RankedPod first_queued(SparsePlan self, Ranked place) noexcept:
 
 
 cdef inline int plan_until(SparsePlan self, const RankedPod *end) except -1:
-    """Plan the displaced units and the lasting misfits that are ahead of a unit, in order."""
+    """Plan the displaced units and the blocked jobs that are ahead of a unit, in order."""
     cdef bint has_displaced
     while True:
         has_displaced = self.displaced.count and is_ahead(first_displaced(self), end)
-        if self.lasting.count and self.lasting.advance(&first_displaced(self).place if has_displaced else &end.place):
-            plan_misfit(self)
+        if self.blocked_jobs.count and self.blocked_jobs.advance(&first_displaced(self).place if has_displaced else &end.place):
+            plan_blocked_job(self)
         elif has_displaced:
             plan_displaced(self)
         else:
@@ -202,7 +203,7 @@ cdef int forget_claims(SparsePlan self) except -1:
     for unit, rows in self.starts:
         for row in rows:
             memset(change_planned(self, row), 0, row_bytes)
-            self.lasting.note_gain(row)  # the scheduler may choose another node
+            self.blocked_jobs.note_gain(row)  # the scheduler may choose another node
     for unit in self.victims:
         for pod in range(unit, unit + size_of(self.jobs, unit)):
             if (row := self.resources.row_P[pod]) >= 0:
@@ -231,7 +232,7 @@ cdef int plan_displaced(SparsePlan self) except -1:
     self.resources.shortcuts.indexed_victims += 1
     self.victims.append(displaced.unit)
     cdef bint is_stranded = plan_start(self, displaced, has_failed=False) == NO_ROOM
-    if is_stranded and self.keeps_misfits and unit_count(self.jobs, displaced.place.job) == 1:
+    if is_stranded and self.keeps_blocked and unit_count(self.jobs, displaced.place.job) == 1:
         self.stranded_keys[displaced.place.job] = displaced.place.key
     return 0
 
@@ -252,7 +253,7 @@ cdef inline bint has_lost_room(SparsePlan self, Py_ssize_t pod, const RankedPod 
 # ---- starts ----------------------------------------------------------------------------------------------------------------------
 
 cdef inline int plan_waiting(SparsePlan self, RankedPod first, dict stranded_keys) except -1:
-    """Plan a job of the order, from its first queued unit on. If that has no room, move the job to the lasting misfits."""
+    """Plan a job of the order, from its first queued unit on. If that has no room, move the job to ``blocked_jobs``."""
     cdef Py_ssize_t job = first.place.job
     plan_until(self, &first)
     # A suspension can change a job's key, and only an earlier place in the order could give it more room.
@@ -260,21 +261,21 @@ cdef inline int plan_waiting(SparsePlan self, RankedPod first, dict stranded_key
     cdef bint has_failed = stranded_key is not None and first.place.key >= <double> stranded_key
     if plan_start(self, first, has_failed) != NO_ROOM:
         return plan_siblings(self, first)
-    if self.keeps_misfits and not self.jobs.active_J[job]:  # otherwise its key changes
-        self.resources.shortcuts.lasting_misfits += 1
-        self.lasting.insert(first.place)
+    if self.keeps_blocked and not self.jobs.active_J[job]:  # otherwise its key changes
+        self.resources.shortcuts.kept_blocked_jobs += 1
+        self.blocked_jobs.insert(first.place)
         self.order.update(job, is_member=False)
     return 0
 
 
-cdef int plan_misfit(SparsePlan self) except -1:
-    """Plan the lasting misfit at the cursor. Unless it still has no room, it returns to the order."""
-    cdef RankedPod first = first_queued(self, self.lasting.place_Q[self.lasting.cursor])
+cdef int plan_blocked_job(SparsePlan self) except -1:
+    """Plan the blocked job at the cursor. Unless it still has no room, it returns to the order."""
+    cdef RankedPod first = first_queued(self, self.blocked_jobs.place_Q[self.blocked_jobs.cursor])
     if plan_start(self, first, has_failed=True) == NO_ROOM:
-        self.lasting.cursor += 1
+        self.blocked_jobs.cursor += 1
         return 0
-    self.resources.shortcuts.revived_misfits += 1
-    self.lasting.remove_at(self.lasting.cursor)
+    self.resources.shortcuts.unblocked_jobs += 1
+    self.blocked_jobs.remove_at(self.blocked_jobs.cursor)
     self.order.update(first.place.job, is_member=True)
     return plan_siblings(self, first)
 
@@ -305,7 +306,7 @@ cdef inline int plan_start(SparsePlan self, RankedPod claimant, bint has_failed)
     """
     if is_ruled_out(self, claimant.place.job):
         return LEFT_OUT
-    if self.first_blocked.unit >= 0 and is_misfit(self, claimant.place.job):
+    if self.first_blocked.unit >= 0 and exceeds_blocked_job(self, claimant.place.job):
         self.failed_job = claimant.place.job
         return NO_ROOM
     cdef int outcome = try_start(self, claimant, has_failed)
@@ -317,10 +318,10 @@ cdef inline int plan_start(SparsePlan self, RankedPod claimant, bint has_failed)
 cdef int try_start(SparsePlan self, RankedPod claimant, bint has_failed) except -1:
     """Claim nodes for all Pods of a unit, or for none.
 
-    A gang takes two rounds. For example, the order is A, B, C, D, and the gang A needs two whole nodes. B, C and D fill one node each.
-    The first round takes the cheapest nodes, those of D and C. That shows how far ahead in the order units must give way: up to C.
-    As in ``Plan``, the second round then takes the first nodes that have room without C and D, whichever of those is the cheapest.
-    If the gang's Pods differ in size, the first round counts with the smallest, and so more units may have to give way.
+    A gang takes two passes. For example, the order is A, B, C, D, and the gang A needs two whole nodes. B, C and D fill one node each. The
+    first pass takes the nodes of the least important jobs, D and C. That shows how far ahead in the order units must give way: up to C. As
+    in ``Plan``, the second pass then takes the first nodes that have room without C and D. If the gang's Pods differ in size, the first
+    pass counts with the smallest, and so more units may have to give way.
     """
     cdef Py_ssize_t unit = claimant.unit, job = claimant.place.job
     if self.jobs.state_P[unit] == SUBMITTED or (self.refused and unit in self.refused):
@@ -331,28 +332,28 @@ cdef int try_start(SparsePlan self, RankedPod claimant, bint has_failed) except 
     self.saved_work += request.partition.row_count // ROWS_PER_WORK
     # A gang that has failed may still have had room for some of its Pods.
     cdef bint needs_gain = has_failed and request.count == 1
-    # The search takes the cheapest room first. So it finds the same with the slack, unless the unit has none without it.
+    # The search displaces the least important Pods first. So the slack changes its result only if the unit has no room without it.
     cdef RankedPod with_slack = claimant
-    with_slack.place.key -= self.lasting.slack
+    with_slack.place.key -= self.blocked_jobs.slack
     cdef list rows = claim_nodes(self, &request, with_slack, NULL, needs_gain)
-    cdef Vacancy dearest = self.index.best  # that of the last Pod
-    if len(rows) < request.count or not is_ahead(&claimant, &dearest.displaced):
+    cdef Vacancy last_vacancy = self.index.best  # that of the last Pod
+    if len(rows) < request.count or not is_ahead(&claimant, &last_vacancy.displaced):
         give_back(self, rows)
         self.failed_job = job
         if len(rows) < request.count:
-            note_misfit(self, job, &request)
+            note_no_room(self, job, &request)
             return NO_ROOM
-        self.resources.shortcuts.near_misfits += 1
+        self.resources.shortcuts.nearly_fitting_jobs += 1
         return LEFT_OUT
     if is_unequal(self.resources, unit, &request):
         give_back(self, rows)
-        rows = claim_packed(self, &request, claimant, first_displaced=dearest.displaced)
+        rows = claim_packed(self, &request, claimant, first_displaced=last_vacancy.displaced)
         if not rows:
             return LEFT_OUT
-    elif request.count > 1 and dearest.displaced_count:
+    elif request.count > 1 and last_vacancy.displaced_count:
         self.resources.shortcuts.displacing_gangs += 1
         give_back(self, rows)
-        rows = claim_nodes(self, &request, claimant, &dearest.displaced, needs_gain=False)
+        rows = claim_nodes(self, &request, claimant, &last_vacancy.displaced, needs_gain=False)
     displace(self, rows)
     self.starts.append((unit, rows))
     return STARTS
@@ -371,7 +372,7 @@ cdef inline int64_t *claim_at(SparsePlan self, Py_ssize_t position) noexcept:
 cdef list claim_nodes(SparsePlan self, const UnitRequest *request, RankedPod claimant, const RankedPod *good_enough, bint needs_gain):
     """Give one Pod after another the room that the index finds, and return the rows of those that have got some.
 
-    ``good_enough`` is as in ``ResidentIndex.find``. ``needs_gain`` says that only the gained rows of ``lasting`` can have room.
+    ``good_enough`` is as in ``ResidentIndex.find``. ``needs_gain`` says that only the rows that have gained room can take a Pod.
     """
     cdef const Vacancy *vacancy = &self.index.best
     cdef Py_ssize_t displaced_count
@@ -379,9 +380,9 @@ cdef list claim_nodes(SparsePlan self, const UnitRequest *request, RankedPod cla
     cdef int64_t *planned_C
     cdef list rows = []
     while len(rows) < request.count:
-        if needs_gain and self.lasting.gained_count <= VISITED_ROWS_MAX:
+        if needs_gain and self.blocked_jobs.gained_count <= VISITED_ROWS_MAX:
             self.resources.shortcuts.searched_gains += 1
-            self.index.find_among(request, claimant, self.lasting.row_G, self.lasting.gained_count)
+            self.index.find_among(request, claimant, self.blocked_jobs.row_G, self.blocked_jobs.gained_count)
         else:
             self.index.find(request, claimant, good_enough)
         if vacancy.row < 0:
@@ -458,7 +459,7 @@ cdef inline int displace(SparsePlan self, list rows) except -1:
     return 0
 
 
-# ---- misfits ---------------------------------------------------------------------------------------------------------------------
+# ---- blocked jobs ----------------------------------------------------------------------------------------------------------------
 # A later job has less room to choose from. So it needs no search if it is at least as large as a job that has not fitted.
 
 cdef inline bint is_no_larger(SparsePlan self, Py_ssize_t job, Py_ssize_t other) noexcept:
@@ -467,26 +468,26 @@ cdef inline bint is_no_larger(SparsePlan self, Py_ssize_t job, Py_ssize_t other)
     return is_within(size, other_size, self.order.job_filter.size_width - <int> POD_COUNT)
 
 
-cdef inline bint is_misfit(SparsePlan self, Py_ssize_t job) noexcept:
-    cdef const SmallestMisfits *misfits = &self.misfits_M[self.resources.mask_J[job]]
+cdef inline bint exceeds_blocked_job(SparsePlan self, Py_ssize_t job) noexcept:
+    cdef const SmallestBlocked *smallest = &self.smallest_blocked_M[self.resources.mask_J[job]]
     cdef Py_ssize_t position
-    if misfits.plan_number == self.number:
-        for position in range(misfits.count):
-            if is_no_larger(self, misfits.jobs[position], job):
+    if smallest.plan_number == self.number:
+        for position in range(smallest.count):
+            if is_no_larger(self, smallest.jobs[position], job):
                 return True
     return False
 
 
-cdef void note_misfit(SparsePlan self, Py_ssize_t job, const UnitRequest *request) noexcept:
+cdef void note_no_room(SparsePlan self, Py_ssize_t job, const UnitRequest *request) noexcept:
     """Record that a job's request has not fitted, unless that is larger than the job's size, which is that of its smallest Pod."""
     if not is_within(request.amounts, &self.order.job_filter.size_JX[job, <int> REQUESTS], self.resources.resource_count):
         return
-    cdef SmallestMisfits *misfits = &self.misfits_M[self.resources.mask_J[job]]
+    cdef SmallestBlocked *smallest = &self.smallest_blocked_M[self.resources.mask_J[job]]
     cdef Py_ssize_t position, kept_count = 0
-    for position in range(misfits.count if misfits.plan_number == self.number else 0):
-        if kept_count < MISFITS_MAX - 1 and not is_no_larger(self, job, misfits.jobs[position]):
-            misfits.jobs[kept_count] = misfits.jobs[position]
+    for position in range(smallest.count if smallest.plan_number == self.number else 0):
+        if kept_count < BLOCKED_MAX - 1 and not is_no_larger(self, job, smallest.jobs[position]):
+            smallest.jobs[kept_count] = smallest.jobs[position]
             kept_count += 1
-    misfits.jobs[kept_count] = job
-    misfits.count = kept_count + 1
-    misfits.plan_number = self.number
+    smallest.jobs[kept_count] = job
+    smallest.count = kept_count + 1
+    smallest.plan_number = self.number

@@ -3,7 +3,7 @@
 A *decision* is one pass over the queue. It is planned as a whole before anything is suspended. The plan goes through the running and the
 waiting units together, in order, and hands out the nodes' capacity:
 
-- A running unit keeps running if the earlier units have left enough on its nodes. Otherwise it becomes a *victim* and is suspended.
+- A running unit keeps running if the earlier units have left enough on its nodes. Otherwise it is suspended, as their victim.
   It also keeps running on a node that takes no new Pods, since its suspension would help no other unit.
 - A waiting unit takes free resources first, and then those of the running units at the end of the order.
 
@@ -13,16 +13,17 @@ last. B keeps running. Nothing is left for C, so it is suspended before A starts
 If no unit is suspended, the scheduler may choose other nodes than the plan. The rest of the decision is then planned again if a later
 start finds no room, or if a waiting unit fits in the room that was left (left_room.pxi).
 
-A blocking queue starts no unit behind the first that cannot start, unless endless Pods that come earlier keep that unit out for good
-(final_room.pyx). It is then *skipped*.
+A blocking queue starts no unit behind the first that cannot start. The exception is a unit that can never start, because earlier Pods that
+never end are in its way (final_room.pyx). The plan skips such a unit.
 
-A unit that the queue has *given up* (studies/replay/batch/stalls.py) blocks nothing and suspends nothing. When the dispatcher *offers* it,
-it takes what is free at its place in the order.
+The queue may stop waiting for a unit (studies/replay/batch/stalls.py). That unit is then GIVEN_UP, and neither blocks nor suspends another.
+If it comes to fit, the dispatcher passes it to ``offer``, and it takes what is free at its place in the order.
 
 plan.pxi makes the plan. On many nodes, sparse_plan.pyx makes the same plan faster.
 
 A unit is identified by the index of its first Pod, and its other Pods follow that one.
 A node's *row* is its index. The suffix of an array's name gives its dimensions: J jobs, P Pods, N nodes, C resource columns.
+A unit is a gang, or one Pod of any other job.
 """
 
 cimport cython
@@ -39,7 +40,7 @@ from kubesim._core.batch.nodes.summaries cimport REQUESTS, Summaries, Summary, m
 from kubesim._core.batch.orders.order cimport RankedOrder
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.strategy cimport (
-    FINISH, START, START_ON_ROWS, START_WITHIN_LIMITS, SUSPEND, Action, FitTest, Misfits, Strategy, is_misfit, is_refused,
+    FINISH, START, START_ON_ROWS, START_WITHIN_LIMITS, SUSPEND, Action, FitTest, BlockedShapes, Strategy, has_blocked_shape, is_refused,
 )
 from kubesim._core.batch.suspension.sparse_plan cimport SparsePlan
 from kubesim._core.replay.buffers cimport memory_of
@@ -85,7 +86,7 @@ cdef class SuspendingStrategy(Strategy):
         self.suspends = True
         self.given_up_jobs = set()
         self.limited_rows = []
-        self.plan = Plan(fit, order, Misfits(shape_J), blocking, None if quota is None else quota.copy())
+        self.plan = Plan(fit, order, BlockedShapes(shape_J), blocking, None if quota is None else quota.copy())
         self.left_room = LeftRoom(self.plan, shape_J)
         self.sparse = sparse
         self.drop_reason = ""
@@ -106,7 +107,7 @@ cdef class SuspendingStrategy(Strategy):
         return self.order.update(job, is_member)
 
     def keep_in_order(self, Py_ssize_t unit):
-        """Go on ranking the job of a unit that is about to be given up, so that it can be offered in the middle of a decision."""
+        """Keep ranking the job of a unit that is about to be given up, so that it can be offered in the middle of a decision."""
         self.drop_sparse_plan(GIVEN_UP_REASON)
         self.given_up_jobs.add(self.jobs.job_P[unit])
         self.plan.forbidden.add(unit)

@@ -10,7 +10,7 @@ operation on float64. For ``pod.request("cpu") - nodes.free("cpu")`` it is a sub
 - arguments.py has the function's arguments, and isolation.py the copy, which gets stand_ins.py in place of ``len`` and the like.
 - recorder.py calls that copy. If it is refused, a score with the mark ``per_node`` is called itself, which also checks that mark.
 - node_paths.py has the copy and the symbols for a ``ScalarPlugin``, whose methods see one node at a time.
-- ceilings.py derives a second formula, for the highest score in a group of nodes.
+- upper_bounds.py derives a second formula, for the highest score in a group of nodes.
 
 kubesim/_core/formula runs the formulas. An array with the suffix ``_K`` has an item for each node of the call, and ``_G`` for each GPU.
 """

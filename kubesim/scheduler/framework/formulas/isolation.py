@@ -6,7 +6,7 @@ The copy has the same code, but its own globals, cells and defaults. What it rea
 - Small tuples, lists, dicts and arrays are copied. A change to a copy, a cell or a global is a refusal.
 - Anything else becomes a ``Proxy``, which follows plain attributes, calls of Python code, and ``in`` on a set. Any other use is a refusal.
 
-Each read adds a *premise* (_core/formula/premises.pyx). While all of them hold, the function would do what its copy has done.
+Each read adds a guard, as in a JIT compiler (_core/formula/guards.pyx). While all hold, the function would do what its copy has done.
 """
 
 import builtins
@@ -30,8 +30,8 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.formula import premises as kinds
-from kubesim._core.formula.premises import ABSENT, Premises
+from kubesim._core.formula import guards as kinds
+from kubesim._core.formula.guards import ABSENT, Guards
 from kubesim.scheduler.framework.formulas.recording import Recording
 from kubesim.scheduler.framework.formulas.stand_ins import STAND_INS, as_float
 
@@ -105,16 +105,16 @@ class Scope(dict[str, Any]):
 
 
 class Isolation:
-    """One call of a copy. Its refusals and its premises go to a recording."""
+    """One call of a copy. Its refusals and its guards go to a recording."""
 
     def __init__(self, recording: Recording) -> None:
         self.recording = recording
         self.conversions: dict[int, Callable[..., Any]] = {id(float): as_float}  # the stand-in for a call of each type
         self.refuse = recording.stop
-        self.assume = recording.premises.assume
+        self.assume = recording.guards.assume
         self._copies: dict[int, tuple[Any, Any]] = {}  # the original and its copy, by the id of the original
         self._scopes: dict[int, Scope] = {}
-        self._unchanged = Premises()  # about the copies; one that fails after the call shows that the function has changed something
+        self._unchanged = Guards()  # about the copies; one that fails after the call shows that the function has changed something
 
     def call(self, function: Any, arguments: Sequence[Any]) -> Any:
         """Return what the copy of a function returns. Raises NotRecorded, or an error of the function."""

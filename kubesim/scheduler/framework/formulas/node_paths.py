@@ -1,7 +1,7 @@
 """Call the copy of a ``ScalarPlugin``'s ``filter_node`` or ``score_node`` for one node, which records one *path* through its branches.
 
 ``node.free``, ``node.allocatable`` and ``pod_requests`` give symbols of Python's integers. Any other use of the Pod or the node is a
-refusal: the path gets no formula. Each branch on a symbol adds its condition to the *guard*, which is true for the nodes that take this
+refusal: the path gets no formula. Each branch on a symbol adds to the *path condition*, which is true for the nodes that take this
 path. isolation.py describes the copy.
 """
 
@@ -16,7 +16,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.formula.premises import IN_TYPE, ITEMS
+from kubesim._core.formula.guards import IN_TYPE, ITEMS
 from kubesim.api.resources import pod_requests
 from kubesim.interruptions import raise_if_interruption
 from kubesim.scheduler.framework.contract import Rejection
@@ -125,7 +125,7 @@ class NodeIsolation(Isolation):
             self.refuse(self.recording.refusal)
 
     def term_of(self, answer: Any) -> Term:
-        """Return the term of what the method has returned. It is NaN for the nodes that fail the guard, and replaces that."""
+        """Return the term of what the method has returned. It is NaN for the nodes on other paths, and so replaces the path condition."""
         recording = self.recording
         graph = recording.graph
         if type(answer) is NodeSymbol:
@@ -134,8 +134,8 @@ class NodeIsolation(Isolation):
             self._check_constant(answer)
             recording.has_constant_answer = True
             term = graph.zero
-        term = graph.where(recording.guard, term, graph.constant(math.nan))
-        recording.guard = graph.true
+        term = graph.where(recording.path_condition, term, graph.constant(math.nan))
+        recording.path_condition = graph.true
         return term
 
     def _check_constant(self, answer: Any) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.formula.premises import ITEM, ITEMS, RESULT, Premises
+from kubesim._core.formula.guards import ITEM, ITEMS, RESULT, Guards
 from kubesim.interruptions import raise_if_interruption
 from kubesim.scheduler.framework.formulas.arguments import SymbolicJobs, SymbolicNodes, SymbolicPod, request_symbol
 from kubesim.scheduler.framework.formulas.isolation import Isolation
@@ -78,14 +78,14 @@ def _complete(recording: Recording, call: Callable[[], Sequence[Any]], term_of: 
 
 def _call_copy(isolation: Isolation, function: Callable[..., Any], arguments: Sequence[Any], has_warned: bool) -> Any:
     recording = isolation.recording
-    premises = recording.premises
-    if any(premises.assume(RESULT, follower) is not None for follower in FOLLOWERS):
+    guards = recording.guards
+    if any(guards.assume(RESULT, follower) is not None for follower in FOLLOWERS):
         recording.stop("a debugger or a coverage tool")
-    premises.assume(RESULT, ERROR_STATE)
+    guards.assume(RESULT, ERROR_STATE)
     actions = np.geterr()
     if not {"warn", "ignore"}.issuperset(actions.values()) or actions["under"] == "warn":
         recording.stop("np.errstate")
-    strictest = _strictest_filter(premises)
+    strictest = _strictest_filter(guards)
     recording.watches_warnings = strictest == "always" or (strictest == "default" and not has_warned)
     # Unlike "ignore", this tells the operations that would warn from those under the function's own ``np.errstate``.
     replaced: dict[str, Any] = {kind: "call" for kind, action in actions.items() if action == "warn"}
@@ -93,12 +93,12 @@ def _call_copy(isolation: Isolation, function: Callable[..., Any], arguments: Se
         return isolation.call(function, arguments)
 
 
-def _strictest_filter(premises: Premises) -> str:
+def _strictest_filter(guards: Guards) -> str:
     """Return whether a warning of numpy's may be shown or raised "always", by "default" only once, or never ("ignore")."""
     if sys.flags.context_aware_warnings:  # then the filters are no global variable
         return "always"
     strictest = "ignore"
-    for action, message, category, module, line in premises.assume(ITEMS, premises.assume(ITEM, vars(warnings), "filters")):
+    for action, message, category, module, line in guards.assume(ITEMS, guards.assume(ITEM, vars(warnings), "filters")):
         if not issubclass(RuntimeWarning, category):
             continue
         if action in ("error", "always", "all"):

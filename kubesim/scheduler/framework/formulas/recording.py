@@ -10,9 +10,9 @@ from types import FrameType
 from typing import Any, NoReturn
 from weakref import ref
 
-from kubesim._core.formula.premises import Premises
-from kubesim.scheduler.framework.formulas.ceilings import RangeOf, ceiling_of
+from kubesim._core.formula.guards import Guards
 from kubesim.scheduler.framework.formulas.terms import Graph, Term
+from kubesim.scheduler.framework.formulas.upper_bounds import RangeOf, upper_bound_of
 
 EXACT_MAX = 2.0**53  # floats have all integers below it
 # The result of these is infinite or NaN if one of so many first arguments is.
@@ -45,19 +45,19 @@ class PlainWrite:
 class Recording:
     """One call with ``node_count`` nodes.
 
-    A branch on the Pod's requests adds to the *guard*, and the formula serves only the Pods for which that is true. A branch on a
-    reduction over the nodes adds to the *late guard*. Where floats may not give numpy's result, as for a very large integer, or where
+    A branch on the Pod's requests adds to the *path condition*, and the formula serves only the Pods for which that is true. A branch on a
+    reduction over the nodes adds to the *late condition*. Where floats may not give numpy's result, as for a very large integer, or where
     numpy may warn, a node is in *doubt*. Its score is then NaN, for which the function is called.
 
     Attributes:
-        is_isolated: Whether the call is that of a copy (isolation.py), and ends at a refusal. Otherwise it goes on, to check a mark.
-        premises: What the copy has read from outside.
+        is_isolated: Whether the call is that of a copy (isolation.py), and ends at a refusal. Otherwise it continues, to check a mark.
+        guards: What the copy has read from outside.
         score: The formula's result, or None if there is no formula.
         leading: The first key of a rank that returns a pair, or None.
         refusal: Why there is no formula, or "".
         compares_nodes: Whether a refusal has shown that a node's score depends on other nodes, or on its position.
         watches_warnings: Whether a value for which numpy may warn is a doubt.
-        has_branch: Whether Pods that fail the guard may run other code.
+        has_branch: Whether Pods that do not meet the path condition may run other code.
         has_constant_answer: Whether a plugin's method has returned something that depends only on its path, such as a reason.
         has_leaked: Whether the function has got real values of the nodes, whose use cannot be followed.
         is_over: Whether the call has ended. A symbol that the function has kept then acts as its real value.
@@ -66,9 +66,9 @@ class Recording:
     def __init__(self, node_count: int, is_isolated: bool) -> None:
         self.node_count = node_count
         self.is_isolated = is_isolated
-        self.premises = Premises()
+        self.guards = Guards()
         self.graph = Graph()
-        self.guard = self.late_guard = self.graph.true
+        self.path_condition = self.late_condition = self.graph.true
         self.unknown = self.graph("field", detail=("unknown", None))  # the term of each array after a refusal
         self.score: Term | None = None
         self.leading: Term | None = None
@@ -118,14 +118,14 @@ class Recording:
         return not all(write.is_replaced() for write in self.plain_writes)
 
     def require(self, condition: Term) -> None:
-        """Add a boolean to the guard, or to the late guard."""
+        """Add a boolean to the path condition, or to the late condition."""
         if condition.compares:
-            self.late_guard = self.graph.both(self.late_guard, condition)
+            self.late_condition = self.graph.both(self.late_condition, condition)
         else:
-            self.guard = self.graph.both(self.guard, condition)
+            self.path_condition = self.graph.both(self.path_condition, condition)
 
     def require_finite(self, term: Term) -> None:
-        """Add to the guard that a scalar is finite."""
+        """Add to the path condition that a scalar is finite."""
         self.require(self.graph("less", self.graph("absolute", term), self.graph.constant(inf)))
 
     def doubt(self, condition: Term) -> None:
@@ -145,12 +145,12 @@ class Recording:
 
     def compares(self) -> bool:
         """Return whether the formula needs all nodes."""
-        return any(term is not None and term.compares for term in (self.late_guard, self.score, self.leading))
+        return any(term is not None and term.compares for term in (self.late_condition, self.score, self.leading))
 
-    def score_and_ceiling(self, range_of: RangeOf) -> tuple[Term, Term]:
+    def score_and_upper_bound(self, range_of: RangeOf) -> tuple[Term, Term]:
         """Return the score without the tests that some ranges make needless, and the formula for the highest score in a box of nodes."""
-        ceiling, watched = ceiling_of(self.graph, self._answer, self._watched_terms(), range_of)
-        return self._score_watching(watched), ceiling
+        upper_bound, watched = upper_bound_of(self.graph, self._answer, self._watched_terms(), range_of)
+        return self._score_watching(watched), upper_bound
 
     def set_answer(self, terms: Sequence[Term]) -> None:
         """Complete the formula with what the function has returned: one array, or the two of a rank."""

@@ -60,7 +60,7 @@ class Value:
         return type(self)(self._recording, terms, value, mask)
 
     def _decided(self) -> Any:
-        """Return a single boolean as its real value, behind a guard. ``is True`` and ``case True`` would not ask a symbol."""
+        """Return the real value of a boolean, and add it to the path condition. ``is True`` and ``case True`` would not ask a symbol."""
         if type(self._real) not in (bool, np.bool_):
             return self
         self._branch()
@@ -96,7 +96,7 @@ class Value:
         try:
             return function(*real(arguments), **real(options))
         except Exception as error:
-            if not self._recording.is_isolated:  # the function may catch it, and take a branch that no guard describes
+            if not self._recording.is_isolated:  # the function may catch it, and take a branch that no path condition describes
                 self._recording.refuse(f"a {type(error).__name__}")
             raise
 

@@ -1,7 +1,7 @@
 """Direct replays on the array loop (``_core/array_loop/``): which runs it covers, its plan, and its ``Player``.
 
-A *direct replay* runs a trace through the scheduler, without an apiserver. The *general loop* can play any such run. The *array loop* plays
-the common ones faster, on C arrays, and gives the same results.
+A *direct replay* runs a trace through the scheduler, without an apiserver. The *general loop* can handle any such run. The *array loop*
+handles the common ones faster, on C arrays, and gives the same results.
 
 ``coverage.py`` and ``supported.py`` say what puts a run in the general loop, and ``loop_reason`` names the first such feature.
 

@@ -41,7 +41,7 @@ class TemplateInfo(NamedTuple):
 
     mask: int  # the index of its mask
     priority: int
-    priority_level: int  # the position of that priority among those of the trace, from 0. A run that takes jobs leaves gaps
+    priority_level: int  # the position of that priority among those of the trace, from 0. An open run leaves gaps
     may_preempt: bool
     gpu_share: int  # the thousandths of one GPU that it requests
 
@@ -126,17 +126,17 @@ def _set_profile(plan: Plan, profile: PlainProfile, trace: Trace) -> None:
 
 
 def _set_search_order(plan: Plan, search_order: Ints) -> None:
-    """Store the order in which a sample is taken. Each *stretch* of 64 positions also becomes a few *pieces*: its rows in one block."""
+    """Store the order in which a sample is taken. Each window of 64 positions also becomes a few *pieces*: its rows in one block."""
     block_count = plan.allocatable_CN.shape[1] // ROWS_PER_BLOCK
-    stretches = np.arange(len(search_order)) // ROWS_PER_BLOCK
+    windows = np.arange(len(search_order)) // ROWS_PER_BLOCK
     blocks, bits = np.divmod(search_order, ROWS_PER_BLOCK)
-    keys, pieces = np.unique(stretches * block_count + blocks, return_inverse=True)
+    keys, pieces = np.unique(windows * block_count + blocks, return_inverse=True)
     piece_rows = np.zeros(len(keys), np.uint64)
     np.bitwise_or.at(piece_rows, pieces, np.uint64(1) << bits.astype(np.uint64))
     plan.search_order = search_order
     plan.piece_rows = piece_rows
     plan.piece_blocks = keys % block_count
-    plan.first_pieces = np.searchsorted(keys // block_count, np.arange(stretches[-1] + 2))
+    plan.first_pieces = np.searchsorted(keys // block_count, np.arange(windows[-1] + 2))
 
 
 def _set_templates(plan: Plan, engine: SchedulingEngine, profile: PlainProfile, trace: Trace) -> None:

@@ -1,6 +1,6 @@
 """Batch queues for trace replays. A queue delays jobs before they reach the scheduler, and releases them in order and within quotas.
 
-The compiled ``Dispatcher`` (``_core/batch/dispatcher.pyx``) releases one job, lets the scheduler place its Pods, and then goes on to the
+The compiled ``Dispatcher`` (``_core/batch/dispatcher.pyx``) releases one job, lets the scheduler place its Pods, and then continues to the
 next. The modules here build the dispatcher's inputs, and show its state to users' functions. Three design choices apply to all of them:
 
 - The watch latency is 0, so a whole pass over the queue takes no virtual time. Any latency would add up from job to job.

@@ -1,7 +1,13 @@
-"""Calls a user's ``Allocator`` whenever a job arrives or ends, and at each *round*, which is a tick of the allocator's ``interval``.
+"""Connects a user's ``Allocator``, which sets the size and the nodes of every job, to a replay.
 
-The compiled ``AllocatingStrategy`` checks the answer and carries it out, and the scheduler then binds each Pod to the node that it was
-given. ``allocation.py`` explains the other terms, and the suffixes of the arrays.
+Its function is called whenever a job arrives or ends, and at each multiple of its ``interval``. One such call takes this way:
+
+1. The ``Dispatcher`` begins a decision, and the compiled ``AllocatingStrategy`` calls ``_call_allocator`` with the jobs that wait or run.
+2. The function answers, for example ``[4, ["n0", "n1"]]``: four Pods for the first job, and two given nodes for the second.
+3. ``plan`` passes that to the strategy, which checks it, suspends the jobs that change, and starts them again.
+4. The scheduler looks up the node that each new Pod was given, and binds the Pod there.
+
+Array suffixes: P Pods, and Q the jobs of one decision.
 """
 
 from collections.abc import Iterator, Mapping
@@ -31,10 +37,9 @@ from kubesim.studies.replay.player import TIMEOUT_NS, Player
 class Allocations:
     """Calls the function of an allocator for each decision.
 
-    The ``dispatcher`` runs the strategy at each arrival, end and round, and the strategy then calls ``_ask``. In a *stepped* replay, which
-    pauses at each decision, the function is not called: the user reads ``decision``, and calls ``plan``.
+    A ``SteppedReplay`` pauses at each decision instead. Its user then reads ``decision``, and passes the answer to ``plan``.
 
-    ``checks_filters`` says whether the scheduler's filters must confirm the node that each Pod was given.
+    With ``checks_filters``, a node that the scheduler's filters reject for its Pod is an error.
     """
 
     decision: AllocationDecision
@@ -43,7 +48,7 @@ class Allocations:
         self, player: Player, state: QueueState, nodes: QueueNodes, fit: FitTest, allocator: Allocator, checks_filters: bool
     ) -> None:
         assert allocator.allocate is not None
-        assert isinstance(allocator.interval, int | None) and isinstance(allocator.start_cost, int)  # validated, and in nanoseconds
+        assert isinstance(allocator.interval, int | None) and isinstance(allocator.start_cost, int)  # already in nanoseconds
         assert isinstance(player.trace, ElasticTrace)
         self._player = player
         self._state = state
@@ -51,16 +56,16 @@ class Allocations:
         self._allocate = allocator.allocate
         self._name = getattr(allocator.allocate, "__name__", "function")
         self._table = player.engine.node_table()
-        self._strategy = AllocatingStrategy(fit, player.trace, self._table, allocator.start_cost, self._ask)
-        self._row_P = self._strategy.row_P.data  # indexing gives Python ints
+        self._strategy = AllocatingStrategy(fit, player.trace, self._table, allocator.start_cost, self._call_allocator)
+        self._row_P = self._strategy.row_P.data  # each Pod's node, as a memoryview, whose items are Python ints
         self.dispatcher = Dispatcher(player, self._strategy, None, nodes, Timing())
         self._rounds = Rounds(player, self.dispatcher, self._strategy, allocator.interval) if allocator.interval else None
-        # The scheduler must look up the node that each Pod was given. The compiled lookup is faster, but does not check the filters,
-        # and needs the scheduler's record of a Pod to carry the Pod's index in the trace (``has_indexed_infos``).
+        # The compiled lookup of a Pod's node is faster. But it does not check the filters, and it needs ``PodInfo.index`` to be the Pod's
+        # index in the trace, as it is in a replay without an apiserver.
         has_compiled_lookup = player.has_indexed_infos and not checks_filters
         player.scheduler.use_chosen_nodes(self._strategy.node_of if has_compiled_lookup else self._node_of)
 
-    def _ask(self, jobs_Q: Ints, now_ns: int) -> None:
+    def _call_allocator(self, jobs_Q: Ints, now_ns: int) -> None:
         """Build the decision about these jobs, and call the allocator. In a stepped replay, only build the decision."""
         is_round = self._rounds is not None and self._rounds.advance(now_ns)
         jobs = QueuedJobs(self._state, read_only(jobs_Q))
@@ -88,7 +93,7 @@ class Allocations:
             self.dispatcher.wake(until_ns - self._player.now_ns)
 
     def _read_answer(self, answer: object) -> tuple[list[int] | None, list[Entry]]:
-        """Return the jobs that an answer is about, or None if it is about all, and the entry of each."""
+        """Turn a sequence or a dict into two lists: the jobs, and what each is to get. None in place of the jobs stands for all."""
         jobs_Q = self.decision.jobs.index
         entries = answer.tolist() if isinstance(answer, np.ndarray) else answer
         if type(entries) is tuple:
@@ -103,7 +108,7 @@ class Allocations:
         return list(map(int, answer)), list(answer.values())
 
     def _hold_end_ns(self, job: int, hold: Hold) -> int:
-        """Return when a hold ends. Raises ValueError unless that is in the future."""
+        """Return the time until which a ``Hold`` hides its job. Raises ValueError unless that is in the future."""
         if not isinstance(hold.until, Real) or not self.decision.time < hold.until < TIMEOUT_NS / SECOND:
             name = self._player.trace.job_name(job)
             raise ValueError(f"job {name} is held until {hold.until!r}; expected a later time, in seconds since the start of the trace")
@@ -125,7 +130,7 @@ class Allocations:
     def warnings(self) -> Iterator[str]:
         """Yield a warning about rejected jobs, and one if the replay has ended while jobs waited for the allocator."""
         player = self._player
-        if player.rejected:  # only a note, since the user has asked for it
+        if player.rejected:  # only a note, since the user's allocator has rejected them
             yield QuietText(player.warning_of(player.rejected, "was rejected by the allocator"))
         if player.kernel.is_idle and len(waiting := self._state.waiting.index):
             rounds = f" in a further {duration(player.idle_ns / SECOND)}, which the results leave out" if player.idle_ns else ""

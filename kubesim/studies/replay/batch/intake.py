@@ -1,6 +1,6 @@
 """``DerivedArrays``: create the arrays that a batch queue derives from the jobs of a trace.
 
-In a run that takes jobs, each array stays up to date: the dispatcher calls ``add`` for a job that arrives, which fills in its entries.
+In an open run, each array stays up to date: the dispatcher calls ``add`` for a job that arrives, which fills in its entries.
 Array suffixes: J jobs, P Pods, O owners, X the resources that a caller asks for.
 """
 

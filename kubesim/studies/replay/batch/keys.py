@@ -38,7 +38,7 @@ class SortKeys:
 
     Attributes:
         fixed_position_J: Each job's position in the order, or None if each decision must read that from the order.
-        is_fixed: Whether two jobs are always in the same order. In a run that takes jobs, their positions may be unknown even so.
+        is_fixed: Whether two jobs are always in the same order. In an open run, their positions may be unknown even so.
         rank_function: The user's rank, or None.
     """
 
@@ -57,7 +57,7 @@ class SortKeys:
             self.fixed_position_J = _sort_positions([-columns.priority_J, columns.duration_J])
 
     def default_positions(self) -> Ints:
-        """Return the positions in the default order. In a run that takes jobs they go by priority, and readers break ties by arrival."""
+        """Return the positions in the default order. In an open run they go by priority, and readers break ties by arrival."""
         trace = self._columns.trace
         if not trace.takes_jobs:
             return fifo_positions(self._columns)

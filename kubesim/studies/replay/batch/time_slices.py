@@ -41,6 +41,6 @@ class TimeSlices(NamedTuple):
         may_end = (trace.duration_ns_J[jobs] != NEVER) | (trace.time_limit_ns_J[jobs] != NEVER)
         if self.priority_J is not None:  # a job gets no turn if all running jobs have a higher priority
             is_running_J = self.dispatcher.jobs.running(np.arange(trace.job_count))
-            priority_J = self.priority_J[: trace.job_count]  # the array of a run that takes jobs has spare room
+            priority_J = self.priority_J[: trace.job_count]  # the array of an open run has spare room
             may_end &= priority_J[jobs] >= priority_J.min(where=is_running_J, initial=priority_J.max())
         return list(map(int, jobs[may_end]))

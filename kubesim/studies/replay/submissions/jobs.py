@@ -1,4 +1,4 @@
-"""Convert between a ``Trace`` and the tables of a run that takes jobs, whose fields _core/array_loop/open_run.pxi lists.
+"""Convert between a ``Trace`` and the tables of an open run, whose fields _core/array_loop/open_run.pxi lists.
 
 The *given* trace is the one that the run began with. Array suffixes: S jobs by number, J jobs in order of arrival, K kinds, P Pods,
 R resources, F fields.

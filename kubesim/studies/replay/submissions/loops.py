@@ -1,4 +1,4 @@
-"""``LoopFactory``: check the options of a replay that takes jobs, and start the array loop for each ``Layout`` of its runs."""
+"""``LoopFactory``: check the options for open runs, and start the array loop for each of their layouts."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, SupportsIndex

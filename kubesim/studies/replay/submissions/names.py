@@ -1,4 +1,4 @@
-"""``JobNames``: the job names of a run that takes jobs through ``submit``. By default, job 0 is named "pod-1"."""
+"""``JobNames``: the job names of an open run. By default, job 0 is named "pod-1"."""
 
 import re
 from collections.abc import Sequence

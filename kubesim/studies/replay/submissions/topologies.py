@@ -1,4 +1,4 @@
-"""Refuse a job with a ``topology`` that the array loop cannot play, before it has changed the run.
+"""Refuse a job with a ``topology`` that the array loop cannot run, before it has changed the run.
 
 arrays/topologies.py does this for an ordinary replay, whose jobs are all known, and which can fall back on the general loop. The suffix of
 an array's name gives its dimensions: J jobs, N nodes, R resources.

@@ -1,5 +1,5 @@
-# Declarations for lasting_misfits.pyx, which explains the terms. A *misfit* is a waiting job that did not fit in the queue's last plan.
-# Array suffixes: J jobs, N nodes, R resources, Q misfits, G gained rows (the nodes that may have more room since that plan).
+# Declarations for blocked_jobs.pyx, which keeps the waiting jobs that did not fit in the queue's last plan.
+# Array suffixes: J jobs, N nodes, R resources, Q blocked jobs, G the nodes that may have gained room since that plan.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -9,17 +9,17 @@ from kubesim._core.batch.suspension.residents cimport ResidentIndex
 
 
 @cython.final
-cdef class LastingMisfits:
+cdef class BlockedJobs:
     cdef NodeResources resources
     cdef ResidentIndex index
     cdef Py_ssize_t width       # the number of resources
-    cdef double slack           # a misfit has no room even if its key is lower by this much
+    cdef double slack           # a blocked job has no room even if its key is lower by this much
 
-    cdef Ranked *place_Q        # the misfits, in the queue's order
+    cdef Ranked *place_Q        # the blocked jobs, in the queue's order
     cdef int64_t *request_QR    # the least that a Pod of each requests
     cdef Py_ssize_t count, capacity
-    cdef Py_ssize_t cursor      # the present plan has passed the misfits before this position
-    cdef uint8_t *is_member_J   # whether each job is a misfit
+    cdef Py_ssize_t cursor      # the present plan has passed the blocked jobs before this position
+    cdef uint8_t *is_member_J   # whether each job is among them
 
     cdef int32_t *row_G         # the rows that may have more room than in the last plan, in no order
     cdef Py_ssize_t gained_count

@@ -1,13 +1,12 @@
 """Keep the waiting jobs that did not fit, so that a batch queue tests them again only on the nodes that have gained room.
 
 A queue that suspends jobs makes a *plan* for each decision: one pass over the jobs in the queue's order (sparse_plan.pyx). A node's *room*
-for a job is what the jobs ahead of it leave free there, since the jobs behind it can be suspended. A *misfit* is a waiting job that does
-not find enough room. As long as no running job falls back in the order, a node's room grows only when a Pod leaves it, or when a start that
-was planned there happens elsewhere. Such a node is a *gained row*; a *row* is the index of a node. So are the nodes of a job that does
-fall back, because it has lost work.
+for a job is what the jobs ahead of it leave free there, since the jobs behind it can be suspended. A job that does not find enough room
+stays blocked until some node gains room. That happens in three ways: a Pod leaves the node, a start that was planned there happens
+elsewhere, or a job on the node falls back in the order because it has lost work. The caller reports the node's index, its *row*.
 
 A running job also falls back a little at each checkpoint, whose cost counts as remaining time until it is paid. That needs no report: the
-room of a misfit is measured as if its key were lower by that cost, the *slack*.
+room of a blocked job is measured as if its key were lower by that cost, which is ``slack``.
 
 For example, 5,000 jobs wait, and a Pod leaves node 7. The next plan compares their requests with that node alone:
 
@@ -18,7 +17,7 @@ For example, 5,000 jobs wait, and a Pod leaves node 7. The next plan compares th
 
 Within one plan, a later job never has more room than an earlier one. So the cached room stays an upper bound.
 
-Array suffixes: J jobs, P Pods, N nodes, M sets of allowed nodes, R resources, C columns of a node, Q misfits, G gained rows.
+Array suffixes: J jobs, P Pods, N nodes, M sets of allowed nodes, R resources, C columns of a node, Q blocked jobs, G rows with gains.
 """
 
 cimport cython
@@ -34,8 +33,8 @@ from kubesim._core.batch.suspension.residents cimport RankedPod, ranked_unit
 
 
 @cython.final
-cdef class LastingMisfits:
-    """The misfits in the queue's order. Each plan moves a cursor through them. The caller reports each gained row to ``note_gain``."""
+cdef class BlockedJobs:
+    """The blocked jobs in the queue's order, through which each plan moves a cursor. Report each node that gains room to ``note_gain``."""
 
     def __init__(self, ResidentIndex index not None):
         self.index = index
@@ -70,14 +69,14 @@ cdef class LastingMisfits:
         self.gained_count += 1
 
     cdef void clear(self) noexcept:
-        """Between two plans, remove all misfits."""
-        cdef Ranked misfit
-        for misfit in self.place_Q[: self.count]:
-            self.is_member_J[misfit.job] = False
+        """Between two plans, remove all blocked jobs."""
+        cdef Ranked blocked
+        for blocked in self.place_Q[: self.count]:
+            self.is_member_J[blocked.job] = False
         self.count = 0
 
     cdef void end_plan(self) noexcept:
-        """Clear the gained rows, since each misfit has been compared with them, and move the cursor back to the first misfit."""
+        """Forget the gains, since each job has been compared with them, and move the cursor back to the first job."""
         cdef Py_ssize_t row
         for row in self.row_G[: self.gained_count]:
             self.is_gained_N[row] = False
@@ -85,7 +84,7 @@ cdef class LastingMisfits:
         self.cursor = 0
 
     cdef bint advance(self, const Ranked *end) except -1:
-        """Move the cursor to the next misfit before ``end`` that may fit now, and return True. If there is none, move it to ``end``."""
+        """Move the cursor to the next job before ``end`` that may fit now, and return True. If there is none, move it to ``end``."""
         cdef Py_ssize_t end_position = position_of(self, end)
         while self.gained_count:
             self.cursor = next_within_most_room(self, end_position)
@@ -113,12 +112,12 @@ cdef class LastingMisfits:
         return 0
 
     cdef void remove_at(self, Py_ssize_t position) noexcept:
-        """Remove a misfit that the cursor has not passed."""
+        """Remove a blocked job that the cursor has not passed."""
         self.is_member_J[self.place_Q[position].job] = False
         move_tail(self, position + 1, position)
 
     cdef void discard(self, Py_ssize_t job) noexcept:
-        """Between two plans, remove a job if it is a misfit."""
+        """Between two plans, remove a job if it is blocked."""
         cdef Py_ssize_t position = 0
         if self.is_member_J[job]:
             while self.place_Q[position].job != job:
@@ -126,16 +125,16 @@ cdef class LastingMisfits:
             self.remove_at(position)
 
 
-cdef inline void move_tail(LastingMisfits self, Py_ssize_t source, Py_ssize_t target) noexcept:
-    """Shift the misfits from position ``source`` to the end, so that they begin at ``target``."""
+cdef inline void move_tail(BlockedJobs self, Py_ssize_t source, Py_ssize_t target) noexcept:
+    """Shift the blocked jobs from position ``source`` to the end, so that they begin at ``target``."""
     cdef Py_ssize_t tail_count = self.count - source
     memmove(self.place_Q + target, self.place_Q + source, tail_count * sizeof(Ranked))
     memmove(self.request_QR + target * self.width, self.request_QR + source * self.width, tail_count * self.width * sizeof(int64_t))
     self.count = target + tail_count
 
 
-cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *place) noexcept:
-    """Return the first position from the cursor on whose misfit does not precede a place, by binary search."""
+cdef inline Py_ssize_t position_of(BlockedJobs self, const Ranked *place) noexcept:
+    """Return the first position from the cursor on whose job does not precede a place, by binary search."""
     cdef Py_ssize_t middle
     cdef Py_ssize_t low = self.cursor
     cdef Py_ssize_t high = self.count
@@ -148,13 +147,13 @@ cdef inline Py_ssize_t position_of(LastingMisfits self, const Ranked *place) noe
     return low
 
 
-cdef Py_ssize_t next_within_most_room(LastingMisfits self, Py_ssize_t end) noexcept:
+cdef Py_ssize_t next_within_most_room(BlockedJobs self, Py_ssize_t end) noexcept:
     """Return the first position from the cursor on whose request is within ``most_room_R``, or ``end``."""
     cdef Py_ssize_t position
     cdef Py_ssize_t width = self.width
     cdef const int64_t *most_R = self.most_room_R
     cdef const int64_t *request_R = self.request_QR + self.cursor * width
-    cdef int64_t most_first = most_R[0]  # most misfits fail on the first resource, so that is tested without an inner loop
+    cdef int64_t most_first = most_R[0]  # most jobs fail on the first resource, so that is tested without an inner loop
     for position in range(self.cursor, end):
         if request_R[0] <= most_first and is_within(request_R, most_R, width):
             return position
@@ -162,8 +161,8 @@ cdef Py_ssize_t next_within_most_room(LastingMisfits self, Py_ssize_t end) noexc
     return end
 
 
-cdef bint has_gained_room(LastingMisfits self) except -1:
-    """Return whether a gained row has room for one Pod of the misfit at the cursor."""
+cdef bint has_gained_room(BlockedJobs self) except -1:
+    """Return whether a node that has gained room can take one Pod of the job at the cursor."""
     cdef const Ranked *place = &self.place_Q[self.cursor]
     cdef const int64_t *request_R = self.request_QR + self.cursor * self.width
     cdef int64_t *room_R
@@ -182,11 +181,11 @@ cdef bint has_gained_room(LastingMisfits self) except -1:
     return False
 
 
-cdef inline bint is_allowed(LastingMisfits self, Py_ssize_t job, Py_ssize_t row) noexcept:
+cdef inline bint is_allowed(BlockedJobs self, Py_ssize_t job, Py_ssize_t row) noexcept:
     return self.resources.allowed_MN[self.resources.mask_J[job], row]
 
 
-cdef inline int read_room(LastingMisfits self, int64_t *room_R, Py_ssize_t row, const Ranked *place) except -1:
+cdef inline int read_room(BlockedJobs self, int64_t *room_R, Py_ssize_t row, const Ranked *place) except -1:
     """Write a node's room for the job of this place to ``room_R``."""
     cdef RankedPod first_pod = ranked_unit(place[0], self.resources.jobs.first_pod_J[place.job])
     first_pod.place.key -= self.slack
@@ -197,7 +196,7 @@ cdef inline int read_room(LastingMisfits self, int64_t *room_R, Py_ssize_t row, 
     return 0
 
 
-cdef void update_most_room(LastingMisfits self) noexcept:
+cdef void update_most_room(BlockedJobs self) noexcept:
     cdef Py_ssize_t gained, resource
     memset(self.most_room_R, 0, self.width * sizeof(int64_t))
     for gained in range(self.gained_count):

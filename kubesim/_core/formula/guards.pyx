@@ -1,8 +1,8 @@
-"""``Premises``: check that all that a user's function has read from outside is still the same. This runs before each use of a formula.
+"""``Guards``: check that all that a user's function has read from outside is still the same. This runs before each use of a formula.
 
-A *premise* has a kind, an owner, a key, and the value that was found there. Objects are compared by identity, and premises in the order
-of their reads, so no code of the user's runs. For example, ``self.weight`` gives three: the class has the usual ``__getattribute__``,
-it has no property "weight", and the instance has the same float under that name.
+As in a tracing JIT compiler, each read adds a guard: a kind, an owner, a key, and the value that was found there. Objects are compared by
+identity, and guards in the order of their reads, so no code of the user's runs. For example, ``self.weight`` gives three: the class has the
+usual ``__getattribute__``, it has no property "weight", and the instance has the same float under that name.
 """
 
 cimport cython
@@ -42,8 +42,8 @@ cdef object NOTHING = ABSENT
 
 
 @cython.final
-cdef class Premises:
-    """A set of premises."""
+cdef class Guards:
+    """A set of guards."""
 
     def __init__(self):
         self.entries = {}
@@ -52,7 +52,7 @@ cdef class Premises:
         PyMem_Free(self.items)
 
     def assume(self, int kind, owner, key=None):
-        """Add a premise with the present value, and return that value, or ABSENT."""
+        """Add a guard with the present value, and return that value, or ABSENT."""
         cdef PyObject *found
         if kind < ATTRIBUTE:
             found = look_up(kind, owner, key)
@@ -67,13 +67,13 @@ cdef class Premises:
         if self.entries.setdefault((kind, id(owner), key), entry) is not entry:
             return 0
         cdef Py_ssize_t position = position_in(owner, key) if kind == ITEM else -1
-        self.items = <Premise *> reallocate(self.items, (self.count + 1) * sizeof(Premise))
-        self.items[self.count] = Premise(kind, <PyObject *> owner, <PyObject *> key, <PyObject *> value, position)
+        self.items = <Guard *> reallocate(self.items, (self.count + 1) * sizeof(Guard))
+        self.items[self.count] = Guard(kind, <PyObject *> owner, <PyObject *> key, <PyObject *> value, position)
         if value is NOTHING:
             self.items[self.count].value = NULL
         self.count += 1
 
-    cdef int extend(self, Premises others) except -1:
+    cdef int extend(self, Guards others) except -1:
         for entry in others.entries.values():
             self.add(entry)
 
@@ -86,16 +86,16 @@ cdef class Premises:
         return True
 
 
-cdef inline bint holds(const Premise *premise) except -1:
-    if premise.position >= 0 and is_in_place(premise):
+cdef inline bint holds(const Guard *guard) except -1:
+    if guard.position >= 0 and is_in_place(guard):
         return True
-    if premise.kind < ATTRIBUTE:
-        return look_up(premise.kind, <object> premise.owner, <object> premise.key) == premise.value
-    if premise.kind == ITEMS:
-        return has_items(<object> premise.owner, <tuple> premise.value)
-    found = compute(premise.kind, <object> premise.owner, <object> premise.key)
-    expected = NOTHING if premise.value == NULL else <object> premise.value
-    return found is expected or (premise.kind != ATTRIBUTE and expected == found)
+    if guard.kind < ATTRIBUTE:
+        return look_up(guard.kind, <object> guard.owner, <object> guard.key) == guard.value
+    if guard.kind == ITEMS:
+        return has_items(<object> guard.owner, <tuple> guard.value)
+    found = compute(guard.kind, <object> guard.owner, <object> guard.key)
+    expected = NOTHING if guard.value == NULL else <object> guard.value
+    return found is expected or (guard.kind != ATTRIBUTE and expected == found)
 
 
 cdef Py_ssize_t position_in(mapping, key) noexcept:
@@ -108,12 +108,12 @@ cdef Py_ssize_t position_in(mapping, key) noexcept:
     return -1
 
 
-cdef inline bint is_in_place(const Premise *premise) noexcept:
+cdef inline bint is_in_place(const Guard *guard) noexcept:
     """Return whether a dict has the same item at the same position, which is quicker to see than to look it up."""
-    cdef Py_ssize_t position = premise.position
+    cdef Py_ssize_t position = guard.position
     cdef PyObject *key
     cdef PyObject *value
-    return PyDict_Next(<object> premise.owner, &position, &key, &value) and key == premise.key and value == premise.value
+    return PyDict_Next(<object> guard.owner, &position, &key, &value) and key == guard.key and value == guard.value
 
 
 cdef inline PyObject *look_up(int kind, owner, key) except? NULL:

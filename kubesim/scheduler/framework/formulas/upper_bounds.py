@@ -1,9 +1,9 @@
-"""Derive from a formula a second one, for its *ceiling*: the most that any node in a *box* can score, if the Pod fits there.
+"""Derive from a formula a second one, for an upper bound: the most that any node in a *box* can score, if the Pod fits there.
 
 A box has a low and a high end of each field. This is interval arithmetic: the high end of ``a - b`` is the high end of ``a`` minus the low
 end of ``b``. Rounding never reverses an order, so the same operations give a true bound. Only ``exp`` and the like need a margin.
 
-A term is *doubtful* in a box if it may be NaN there. Such a box has the ceiling inf, so its nodes are scored, and a NaN is found.
+A term is *doubtful* in a box if it may be NaN there. Such a box has the upper bound inf, so its nodes are scored, and a NaN is found.
 Each term also has a *range*, which holds for all boxes and Pods of a run. Where it fixes the term's sign, fewer combinations of ends
 need to be computed, and most tests for NaN can be left out.
 """
@@ -67,15 +67,15 @@ class Bounds(NamedTuple):
         return [self.high if direction > 0 else self.low]
 
 
-def ceiling_of(graph: Graph, score: Term, watched: Sequence[Term], range_of: RangeOf) -> tuple[Term, list[Term]]:
-    """Return the ceiling of a score, for a box whose high ends have room for the Pod.
+def upper_bound_of(graph: Graph, score: Term, watched: Sequence[Term], range_of: RangeOf) -> tuple[Term, list[Term]]:
+    """Return the upper bound of a score, for a box whose high ends have room for the Pod.
 
     A ``watched`` term that is not finite counts as a NaN of the score. Those for which the ranges cannot exclude that are returned too.
     """
     known = bounds_of(graph, graph.needed_for(score, *watched), range_of)
     doubts = {term: Intervals(graph, range_of)._finite(known[term]).doubt for term in watched}
-    ceiling = graph.where(graph.either(known[score].doubt, *doubts.values()), graph.constant(inf), known[score].high)
-    return graph.spread(ceiling), [term for term, doubt in doubts.items() if doubt is not graph.false]
+    upper_bound = graph.where(graph.either(known[score].doubt, *doubts.values()), graph.constant(inf), known[score].high)
+    return graph.spread(upper_bound), [term for term, doubt in doubts.items() if doubt is not graph.false]
 
 
 def bounds_of(graph: Graph, terms: Sequence[Term], range_of: RangeOf) -> dict[Term, Bounds]:

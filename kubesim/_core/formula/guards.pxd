@@ -1,9 +1,8 @@
-# Declarations for premises.pyx.
 cimport cython
 from cpython.object cimport PyObject
 
 
-cdef struct Premise:  # ``Premises.entries`` owns the three objects
+cdef struct Guard:  # ``Guards.entries`` owns the three objects
     int kind
     PyObject *owner
     PyObject *key
@@ -12,11 +11,11 @@ cdef struct Premise:  # ``Premises.entries`` owns the three objects
 
 
 @cython.final
-cdef class Premises:
+cdef class Guards:
     cdef dict entries  # (kind, owner, key, value) by the kind, the owner's id and the key
-    cdef Premise *items
+    cdef Guard *items
     cdef Py_ssize_t count
 
     cdef int add(self, tuple entry) except -1
-    cdef int extend(self, Premises others) except -1
+    cdef int extend(self, Guards others) except -1
     cpdef bint hold(self) except -1

@@ -12,6 +12,6 @@ ITEMS: int
 BYTES: int
 ABSENT: object
 
-class Premises:
+class Guards:
     def assume(self, kind: int, owner: object, key: str | None = None) -> Any: ...
     def hold(self) -> bool: ...
