@@ -42,7 +42,6 @@ class PendingResults(NamedTuple):
     pod_count: int
 
     def build(self) -> Results:
-        """Return the results."""
         if self.pod_count >= COLLECTED_PODS_MIN:
             gc.collect()  # the parts of a run refer to one another
         results = self.tabulate()

@@ -7,7 +7,6 @@ from kubesim._core.batch.nodes.node_resources import NodeResources
 from kubesim._core.batch.orders.order import Order
 
 TRIAL_NEVER: int
-TRIAL_IF_TIGHT: int
 TRIAL_ALWAYS: int
 
 class FitTest:

@@ -58,7 +58,6 @@ class ConfigChecks(NamedTuple):
 
     @classmethod
     def of(cls, config: ClusterConfig, read_warnings: Sequence[str] = ()) -> Self:
-        """Check a configuration."""
         return cls(_config_requirements(config), read_warnings, list(map(str, config.all_warnings())))
 
 

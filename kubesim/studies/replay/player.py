@@ -100,7 +100,6 @@ class Player(JobFeed):
 
     @property
     def engine(self) -> SchedulingEngine:
-        """The scheduler's engine."""
         return self.scheduler.engine
 
     @property
@@ -384,7 +383,6 @@ class Player(JobFeed):
         return CodedText(problem, f"{self.trace.location(first)}: job {self.trace.job_name(first)}{more} {problem}{details}")
 
     def pods_of_node(self, node_name: str) -> list[int]:
-        """Return the Pods on a node."""
         raise NotImplementedError
 
     def pod_of(self, info: PodInfo) -> int | None:

@@ -87,7 +87,6 @@ class ClusterPlayer(Player, TraceFeed):
 
     @property
     def scheduler(self) -> SchedulingLoop:
-        """The cluster's scheduler."""
         return self.cluster.parts.scheduler
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
@@ -168,7 +167,6 @@ class ClusterPlayer(Player, TraceFeed):
                 callback(pod, obj["spec"]["nodeName"])
 
     def pods_of_node(self, node_name: str) -> list[int]:
-        """Return the Pods on a node."""
         stored = (record.state for record in self._recorder.pods.values() if record.ended_ns is None)
         keys = (key_of(obj) for obj in stored if obj["spec"].get("nodeName") == node_name)
         return [self._store.existing[key] for key in keys if key in self._store.existing]

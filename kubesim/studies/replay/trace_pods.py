@@ -46,7 +46,6 @@ class TracePods:
         self._progress = progress
 
     def group_name(self, job: int) -> str:
-        """Return the name of a gang's PodGroup."""
         return f"gang-{job}"
 
     def group(self, job: int, api_version: str) -> Object:

@@ -4,7 +4,6 @@ from numpy.typing import NDArray
 from kubesim._core.batch.nodes.node_resources import NodeResources
 
 RUN_TIME_NS: int
-POD_COUNT: int
 GPU_MILLI: int
 REQUESTS: int
 

@@ -129,7 +129,6 @@ class JobColumns:
 
 
 def priority_of(trace: Trace, template: int) -> int:
-    """Return the priority of the template with this index."""
     return trace.templates[template].spec.get("priority") or 0
 
 

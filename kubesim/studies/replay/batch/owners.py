@@ -68,7 +68,6 @@ class OwnerSums(_SumsOfReplay):
         return list(dict.fromkeys((*self._trace.resources, ALL_GPUS, PODS)))
 
     def holdings(self, resource: str) -> ResourceSums:
-        """Return a reader of the holdings."""
         if resource in self._resources:
             return HeldResource(self._all_holdings, self._resources.index(resource), unit_of(resource))
         check_resource(resource, self._trace)  # no job requests it
@@ -113,7 +112,6 @@ class ElasticOwnerSums(_SumsOfReplay):
         self._nominal_requests_P = cache(lambda resource: columns.derived.pod_requests([resource]).ravel())
 
     def holdings(self, resource: str) -> ResourceSums:
-        """Return a reader of the holdings."""
         return _Computed(partial(self._holdings_O, resource), self._columns.owner_J)
 
     def usage(self, resource: str, half_life: Duration | None) -> ResourceSums:

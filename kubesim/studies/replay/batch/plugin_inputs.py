@@ -4,7 +4,6 @@ The queue asks the plugins in trials, about Pods that do not exist yet. So the s
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import numpy as np
 
@@ -13,8 +12,6 @@ from kubesim.scheduler.loop import Limits
 from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.batch.trials import SchedulerTrials
 from kubesim.studies.replay.player import Player
-
-Result = TypeVar("Result", bool, Bools)
 
 
 class PluginTrials(SchedulerTrials):
@@ -65,7 +62,7 @@ class PluginTrials(SchedulerTrials):
             self._possible_rows_cache.clear()
         return self._ask(super().possible_rows, unit, row_count, or_now)
 
-    def _ask(self, trial: Callable[..., Result], unit: int, *arguments: object) -> Result:
+    def _ask[Result: (bool, Bools)](self, trial: Callable[..., Result], unit: int, *arguments: object) -> Result:
         """Make a trial, and set a timer for the retry that a plugin requests in it."""
         self._clock.take_request()  # drop one that was made for a different Pod
         result = trial(unit, *arguments)

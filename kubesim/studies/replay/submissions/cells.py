@@ -75,7 +75,6 @@ def read_name(name: object) -> str:
 
 
 def read_owner(owner: object) -> str:
-    """Return the name of an owner."""
     if type(plain_number(owner)) is int or (isinstance(owner, str) and PLAIN_NAME.fullmatch(owner)):
         return str(owner)
     row = _read_row({"owner": owner})

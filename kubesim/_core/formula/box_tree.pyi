@@ -1,3 +1,0 @@
-LEAF_SIZE_MAX: int
-
-class BoxTree: ...
