@@ -238,7 +238,7 @@ def test_the_version_decides_what_is_valid(minor):
 
 def test_an_inferred_version_warns_of_what_it_would_refuse():
     cluster = Cluster.from_snapshot(dump_of("v1.34.3"))
-    cluster.apply(ACCEPTED_IN["36 37 digit"])
+    cluster.apply(ACCEPTED_IN["36 37 38 digit"])
     assert "v1.34.3 refuses metadata.name" in " ".join(cluster.warnings)
 
 

@@ -7,23 +7,25 @@ Pods has that node's deferred resizes evaluated again.
 Upstream: plugins/deferredpodscheduling, and "Preemption for in-place Pod resize" in the manual of 1.38.
 """
 
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 
 from kubesim._core.scheduler.failure import Failure
 from kubesim.api.conditions import get_condition
-from kubesim.api.meta import generation_of, name_of, uid_of
+from kubesim.api.errors import ApiError
+from kubesim.api.memo import IdentityMemo
+from kubesim.api.meta import generation_of, is_terminating, name_of, uid_of
 from kubesim.api.reading.documents import value_at
 from kubesim.api.resizes import EVALUATED, PENDING, effective_pod_spec
 from kubesim.api.resources import CPU, MEMORY, amounts_of, pod_requests
 from kubesim.apiserver.requests import patch
-from kubesim.kernel.time import format_time
+from kubesim.kernel.time import SECOND, format_time
 from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 from kubesim.scheduler.plugins.default_preemption import DefaultPreemption
 from kubesim.scheduler.preemption.candidates import DisruptionBudgets, importance, is_terminating_by_preemption
 from kubesim.scheduler.preemption.groups import GroupVictims
-from kubesim.scheduler.state import PodInfo
+from kubesim.scheduler.state import PodInfo, is_terminal
 from kubesim.types import Object
 
 NO_NODE = "0/1 nodes are available: 1 "
@@ -35,32 +37,44 @@ def is_deferred(pod: Object) -> bool:
     return bool((get_condition(pod, PENDING) or {}).get("reason") == "Deferred")
 
 
+def _inputs_of(pod: Object) -> tuple[object, ...]:
+    """Return what an evaluation reads of a Pod. The kubelet often changes only the message of a deferred resize."""
+    is_evaluated = get_condition(pod, EVALUATED) is not None
+    return effective_pod_spec(pod), is_deferred(pod), is_evaluated, is_terminating(pod), is_terminal(pod), generation_of(pod)
+
+
+class NodeUsage:
+    """The Pods of a node and their requests, with each deferred resize at its allocated size."""
+
+    def __init__(self, node: Object, pods: Iterable[PodInfo], allocated_of: Callable[[Object], Mapping[str, int]]) -> None:
+        self.node, self.name = node, name_of(node)
+        self.allocatable = amounts_of(value_at(node, "status.allocatable"))
+        self.pods = list(pods)
+        self.requests = {each.uid: allocated_of(each.obj) if is_deferred(each.obj) else each.facts.requests.real for each in self.pods}
+        self.totals = {name: sum(each.get(name, 0) for each in self.requests.values()) for name in (CPU, MEMORY)}
+
+
 class Fit:
-    """Whether the resize of one Pod fits its node beside some other Pods."""
+    """Whether the resize of one Pod fits beside the other Pods of its node, and the ``nominated`` ones."""
 
-    def __init__(self, pod: PodInfo, node: Object, others: Iterable[PodInfo]) -> None:
-        allocatable = amounts_of(value_at(node, "status.allocatable"))
-        requests = pod.facts.requests.real
-        self._spare = {name: allocatable.get(name, 0) - requests[name] for name in (CPU, MEMORY) if requests.get(name)}
-        self._requests = {
-            other.uid: pod_requests(effective_pod_spec(other.obj, counts_spec=False))
-            if is_deferred(other.obj)
-            else other.facts.requests.real
-            for other in others
-        }
-        self._used: Counter[str] = Counter()
-        self.exceeds_node = bool(self.shortages())
-        for amounts in self._requests.values():
-            self._used.update(amounts)
+    def __init__(self, pod: PodInfo, usage: NodeUsage, nominated: list[PodInfo]) -> None:
+        self._requests = usage.requests
+        wanted = {name: amount for name in (CPU, MEMORY) if (amount := pod.facts.requests.real.get(name))}
+        self.exceeds_node = any(amount > usage.allocatable.get(name, 0) for name, amount in wanted.items())
+        self._spare = {}
+        for name, amount in wanted.items():
+            reserved = sum(each.facts.requests.real.get(name, 0) for each in nominated)
+            self._spare[name] = usage.allocatable.get(name, 0) - usage.totals[name] - reserved - amount
+        self.add([pod], sign=-1)
 
-    def add(self, pods: Iterable[PodInfo], sign: int = 1) -> None:
+    def add(self, pods: Sequence[PodInfo], sign: int = 1) -> None:
         """Put Pods back, or with ``sign`` -1 take them away. The members of a group on other nodes count for nothing."""
-        for pod in pods:
-            self._used.update({name: sign * amount for name, amount in self._requests.get(pod.uid, {}).items()})
+        for name in self._spare:
+            self._spare[name] -= sign * sum(self._requests.get(pod.uid, {}).get(name, 0) for pod in pods)
 
     def shortages(self) -> str:
         """Return the reasons why the resize does not fit, or ""."""
-        return ", 1 ".join(f"Insufficient {name}" for name, spare in self._spare.items() if self._used[name] > spare)
+        return ", 1 ".join(f"Insufficient {name}" for name, spare in self._spare.items() if spare < 0)
 
 
 class DeferredResizes:
@@ -74,6 +88,7 @@ class DeferredResizes:
         self._preemptors: dict[str, str] = {}  # by the uid of each victim, until that is gone
         self._due: set[str] = set()
         self._has_begun = False
+        self._allocated_of = IdentityMemo(lambda pod: pod_requests(effective_pod_spec(pod, counts_spec=False)))
 
     def begin(self) -> None:
         """Start, now that all nodes and Pods are listed."""
@@ -93,7 +108,10 @@ class DeferredResizes:
             self._reported[node_name].pop(uid, None)
             if not self._reported[node_name]:
                 del self._reported[node_name]
-        self._wake(node_name)
+        if node_name in self._reported and (old is None or new is None or _inputs_of(old) != _inputs_of(new)):
+            self._wake(node_name)
+        elif old is not None and self._reported and not node_name:  # its nomination may have ended
+            self._wake(value_at(old, "status.nominatedNodeName"))
 
     def on_node(self, old: Object | None, new: Object | None) -> None:
         """A node may have grown, or may now allow preemption."""
@@ -118,23 +136,23 @@ class DeferredResizes:
         if node is None or self._loop.batches.is_stopped:
             return
         reported = self._reported.get(node_name, {})
-        on_node = list(table.pods[row].values())
-        for pod in sorted((each for each in on_node if each.uid in reported), key=importance):
+        usage = NodeUsage(node, table.pods[row].values(), self._allocated_of)
+        for pod in sorted((each for each in usage.pods if each.uid in reported), key=importance):
             is_leaving = pod.is_terminating or pod.uid in self._preemptors
             if is_leaving or pod.facts.scheduler_name not in self._profiles or get_condition(pod.obj, EVALUATED):
                 continue
-            message = self._evaluate(pod, node, [other for other in on_node if other is not pod])
+            message = self._evaluate(pod, usage)
             if not message:
                 self._mark_evaluated(pod)
             elif reported[pod.uid] != (generation_of(pod.obj), message):
                 reported[pod.uid] = generation_of(pod.obj), message
                 self._publisher.failed(pod, Failure(message, ()), is_queued=False)
 
-    def _evaluate(self, pod: PodInfo, node: Object, others: list[PodInfo]) -> str:
+    def _evaluate(self, pod: PodInfo, usage: NodeUsage) -> str:
         """Preempt if that helps. Return the message of the Event FailedScheduling, or "" if the resize fits."""
         engine = self._loop.engine
-        fit = Fit(pod, node, [*others, *engine.nominator.nominated_ahead_of(pod, name_of(node))])
-        is_disabled = bool(value_at(node, "spec.podPreemptionPolicy.disableResizePreemption"))
+        fit = Fit(pod, usage, engine.nominator.nominated_ahead_of(pod, usage.name))
+        is_disabled = bool(value_at(usage.node, "spec.podPreemptionPolicy.disableResizePreemption"))
         reasons = "node had resize preemption disabled" if is_disabled else fit.shortages()
         post_filters = engine.frameworks[pod.facts.scheduler_name].post_filter
         plugin = next((each for each in post_filters if isinstance(each, DefaultPreemption)), None)
@@ -142,13 +160,13 @@ class DeferredResizes:
             return reasons and f"{NO_NODE}{reasons}."
         outcome = plugin.eligibility.refusal(pod.facts.priority, pod.facts.preemption_policy)
         if not outcome:
-            outcome = NOT_HELPFUL if is_disabled or fit.exceeds_node else self._preempt(pod, name_of(node), others, fit)
+            outcome = NOT_HELPFUL if is_disabled or fit.exceeds_node else self._preempt(pod, usage, fit)
         return f"{NO_NODE}{reasons}. preemption: {outcome}"
 
-    def _preempt(self, pod: PodInfo, node_name: str, others: list[PodInfo], fit: Fit) -> str:
+    def _preempt(self, pod: PodInfo, usage: NodeUsage, fit: Fit) -> str:
         """Evict the fewest and least important Pods that make room, if any do. Return the outcome as a message."""
         engine = self._loop.engine
-        lower = [each for each in others if each.facts.priority < pod.facts.priority]
+        lower = [each for each in usage.pods if each.facts.priority < pod.facts.priority]
         if not lower:
             return f"{NO_NODE}No preemption victims found for pod resize."
         if any(each.uid in self._preemptors or is_terminating_by_preemption(each) for each in lower):
@@ -163,8 +181,8 @@ class DeferredResizes:
             if fit.shortages():
                 fit.add(unit.pods, sign=-1)
                 victims += unit.pods
-        self._evict(pod, node_name, [each for each in victims if not each.is_terminating])
-        return f"found potential victims for pod resize on node {node_name}, preempting {len(victims)} victims"
+        self._evict(pod, usage.name, [each for each in victims if not each.is_terminating])
+        return f"found potential victims for pod resize on node {usage.name}, preempting {len(victims)} victims"
 
     def _evict(self, pod: PodInfo, node_name: str, victims: list[PodInfo]) -> None:
         for victim in victims:
@@ -175,8 +193,12 @@ class DeferredResizes:
                 self._publisher.clear_nomination(nominated)
 
     def _mark_evaluated(self, pod: PodInfo) -> None:
-        """The request fails if the Pod has changed meanwhile, since the kubelet may have accepted the resize."""
+        """The request fails if the Pod has changed meanwhile, since the kubelet may have accepted the resize. It is then retried."""
         condition = {"type": EVALUATED, "status": "True", "reason": "DeferredPodResize", "observedGeneration": generation_of(pod.obj)}
         condition |= {"lastProbeTime": None, "lastTransitionTime": format_time(self._loop.kernel.now_ns)}
         body = {"metadata": {"resourceVersion": pod.obj["metadata"]["resourceVersion"]}, "status": {"conditions": [condition]}}
-        self._loop.link.send(patch("pods", pod.namespace, pod.name, body, "strategic", "status"))
+        self._loop.link.send(patch("pods", pod.namespace, pod.name, body, "strategic", "status"), partial(self._on_marked, pod))
+
+    def _on_marked(self, pod: PodInfo, outcome: Object | ApiError) -> None:
+        if isinstance(outcome, ApiError):
+            self._loop.kernel.after(self._loop.config.backoff_initial_ns or SECOND, self._wake, pod.obj["spec"]["nodeName"])
