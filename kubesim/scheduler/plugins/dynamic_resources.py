@@ -61,6 +61,7 @@ from kubesim.scheduler.state import (
     Objects,
     PodInfo,
     RowsOrAll,
+    Term,
     claims_key,
     compile_terms,
     grown,
@@ -94,9 +95,13 @@ class ClaimState:
         self.pod = pod
         self.classes = classes
         self.claims = claims
-        self.unallocated = tuple([claim for claim in claims if not allocation_of(claim)])
-        selectors = [allocation.get("nodeSelector") for claim in claims if (allocation := allocation_of(claim))]
-        self.node_terms = [terms for terms in map(compile_terms, selectors) if terms is not None]
+        self.unallocated: tuple[Object, ...] = ()
+        self.node_terms: list[tuple[Term, ...]] = []
+        for claim in claims:
+            if not (allocation := allocation_of(claim)):
+                self.unallocated += (claim,)
+            elif (terms := compile_terms(allocation.get("nodeSelector"))) is not None:
+                self.node_terms.append(terms)
         self.new_claims: dict[tuple[str, ...], Object] = {}  # by the extended resources that devices serve on some node
         self.errors: list[Rejection] = []
 
@@ -217,7 +222,7 @@ class DynamicResources(Plugin):
     def _claims_to_allocate(self, state: ClaimState, row: int) -> tuple[Object, ...]:
         """Return the unallocated claims, and a new one for the extended resources that no device plugin serves on a row."""
         pod = state.pod
-        classes = {name: value for name, value in state.classes.items() if not self.allocatable_N(name)[row]}
+        classes = state.classes and {name: value for name, value in state.classes.items() if not self.allocatable_N(name)[row]}
         if not classes:
             return state.unallocated
         if (names := tuple(classes)) not in state.new_claims:
@@ -232,6 +237,8 @@ class DynamicResources(Plugin):
 
     def _scores(self, state: ClaimState, rows: RowsOrAll) -> Ints:
         """Return the inventory's score of each row. Rows whose device plugins serve the same resources need the same claims."""
+        if state.unallocated and not state.classes:
+            return self.table.take(self.inventory.scores(state.unallocated), rows)
         index = self.table.index(rows)
         if len(index) and not any(np.count_nonzero(self.allocatable_N(name)) for name in state.classes):
             claims = self._claims_to_allocate(state, index[0])

@@ -5,7 +5,7 @@ Binding conditions are copied, but nothing waits for them, since no driver runs 
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
 from kubesim.api.device_claims import allocation_results
@@ -25,7 +25,7 @@ def allocations_of(claims: Sequence[Object], chosen: Sequence[Assignment], pools
         assignments = [each for each in chosen if each.request.claim_index == index]
         devices = [_device_at(pools, each.position) for each in assignments]
         allocation: Object = {"devices": {"results": [_result(claim, each, device) for each, device in zip(assignments, devices)]}}
-        if config := _config(claim, list({each.request: None for each in assignments})):
+        if config := _config(claim, {each.request: None for each in assignments}):
             allocation["devices"]["config"] = config
         if term := _node_term(devices, node_name):
             allocation["nodeSelector"] = {"nodeSelectorTerms": [term]}
@@ -64,7 +64,7 @@ def _result(claim: Object, assignment: Assignment, device: Device) -> Object:
     return result
 
 
-def _config(claim: Object, requests: Sequence[DeviceRequest]) -> list[Object]:
+def _config(claim: Object, requests: Collection[DeviceRequest]) -> list[Object]:
     """Return the ``config`` for the requests that were served: that of each DeviceClass once, followed by the claim's own.
 
     An entry that applies to all requests omits ``requests``.

@@ -338,8 +338,9 @@ class DeviceInventory:
         if released == taken:
             return
         self.version += 1
-        for pool_id in dict.fromkeys(self._holdings.add(taken, 1) + self._holdings.add(released, -1)):
-            self._stale_views |= dict.fromkeys(self._views_by_pool.get(pool_id, ()))
+        for pool_id in self._holdings.add(taken, 1) | self._holdings.add(released, -1):
+            for view in self._views_by_pool.get(pool_id, ()):
+                self._stale_views[view] = None
             if self._are_counts_read:
                 self._table.note_device_change(self._rows_of(pool_id), is_resized=False)
         self._bound_memory()

@@ -53,9 +53,11 @@ class PoolHoldings:
         if self._pool is not pool:
             positions = pool.positions
             exclusive = sum([1 << positions[name] for name in self._exclusive if name in positions])
-            shares = [(positions[name], tuple(amounts.items())) for name, amounts in self._amounts.items() if name in positions]
-            allocated = exclusive | sum([1 << position for position, _ in shares])
-            self._pool, self._usage = pool, Usage(exclusive, allocated, tuple(sorted(shares)))
+            self._pool, self._usage = pool, Usage(exclusive, exclusive)
+            if self._amounts:
+                shares = [(positions[name], tuple(amounts.items())) for name, amounts in self._amounts.items() if name in positions]
+                allocated = exclusive | sum([1 << position for position, _ in shares])
+                self._usage = Usage(exclusive, allocated, tuple(sorted(shares)))
         return self._usage
 
 
@@ -67,9 +69,9 @@ class Holdings:
         for claim in claims:
             self.add(allocation_results(claim), 1)
 
-    def add(self, results: Iterable[ReadOnlyObject], sign: int) -> list[str]:
-        """Count the results of an allocation, or release them with ``sign=-1``. Return the id of the pool of each."""
-        pool_ids = []
+    def add(self, results: Iterable[ReadOnlyObject], sign: int) -> dict[str, None]:
+        """Count the results of an allocation, or release them with ``sign=-1``. Return the ids of their pools."""
+        pool_ids: dict[str, None] = {}
         for result in results:
             if not result.get("adminAccess"):
                 pool_id = f"{result['driver']}/{result['pool']}"
@@ -77,7 +79,7 @@ class Holdings:
                 holdings.add(result, sign)
                 if sign < 0 and holdings.is_empty():
                     del self._by_pool[pool_id]
-                pool_ids.append(pool_id)
+                pool_ids[pool_id] = None
         return pool_ids
 
     def usage_of(self, pools: Sequence[NodePool]) -> Usage:
