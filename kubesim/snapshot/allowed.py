@@ -24,7 +24,7 @@ FIELDS = frozenset(
     priorityClassName procMount protocol providerID provisioner pullPolicy qosClass reason reclaimPolicy recursiveReadOnly reference
     reinvocationPolicy request requestName requests resize resource resourceClaimName resourceClaimTemplateName resourceName resourceNames
     resourceVersion resources validationActions addressType nonResourceURLs verbs
-    disruptionMode parentCompositePodGroupName podGroupTemplateName templateName workloadName
+    disableResizePreemption disruptionMode parentCompositePodGroupName podGroupTemplateName templateName workloadName
     restartPolicy role runAsUserName runtimeClassName schedule schedulerName scheme scope scopeName scopes seLinuxChangePolicy searches
     secretName secretNamespace selectPolicy selector server service serviceAccount serviceAccountName serviceName sessionAffinity shareID
     shareName sideEffects signerName status stopSignal storageClassName strategy string strings subPath subPathExpr subdomain succeeded
@@ -41,6 +41,7 @@ KEPT_TYPE_FIELDS = frozenset(
         ("Toleration", "value"),
         ("DeviceTaint", "value"),
         ("DeviceToleration", "value"),
+        ("GRPCAction", "mode"),
         ("Sysctl", "value"),
         ("PodDNSConfigOption", "value"),
         ("SELinuxOptions", "user"),

@@ -4,6 +4,7 @@ import pytest
 
 from kubesim import ApiError, Cluster, ManifestError
 from kubesim.cluster.reports.inspection import pending_causes
+from kubesim.snapshot.redaction import redact
 from kubesim.testing.builders import deployment
 
 NODE = {"name": "only", "cpu": 10, "memory": "8Gi"}
@@ -373,3 +374,9 @@ def test_the_new_fields_are_validated(valid, invalid, message):
 def test_an_earlier_version_lacks_the_new_fields():
     with pytest.raises(ManifestError, match=r"1\.37 does not have this field"):
         Cluster(nodes=0, kubernetes_version="1.37").apply(rule_with(all=True))
+
+
+def test_a_dump_keeps_the_policy_of_a_node():
+    node = node_with("example.com/a")
+    redact(node)
+    assert node == node_with("example.com/a")

@@ -16,6 +16,8 @@ ATTRIBUTES = {
     "firmware": [{"version": "1.9.0"}, {"version": "1.10.0"}],
     ROOT: [{"string": "pci0"}, {"string": "pci1"}, {"string": "1"}, {"int": 1}],
 }
+# The first three overlap in pairs, but have no value in common.
+LISTS = [{"strings": ["pci0", "pci1"]}, {"strings": ["pci1", "1"]}, {"strings": ["1", "pci0"]}] * 3 + [{"strings": ["1"]}, {"ints": [0, 1]}]
 CONSTRAINED = (f"{GPU}/model", f"{GPU}/numa", f"{GPU}/uuid", ROOT, ROOT)
 POLICIES = [
     {"default": "2Gi", "validValues": ["2Gi", "4Gi"]},
@@ -57,7 +59,7 @@ class DeviceInputs(FieldDraws):
         rng = self.rng
         attributes = {name: rng.choice(values) for name, values in ATTRIBUTES.items() if not self.has("no attribute", 3)}
         if self.has("lists"):
-            attributes[ROOT] = rng.choice([{"strings": rng.sample(["pci0", "pci1", "pci2", "1"], rng.randint(1, 3))}, {"ints": [0, 1]}])
+            attributes[ROOT] = rng.choice(LISTS)
         if self.has("qualified name"):
             attributes = {name if "/" in name else f"{GPU}/{name}": value for name, value in attributes.items()}
         memory = {"value": rng.choice(["4Gi", "8Gi"]), "requestPolicy": self.has("requestPolicy") and rng.choice(POLICIES)}
@@ -225,7 +227,7 @@ class DeviceInputs(FieldDraws):
             return present({"requests": rng.sample(names, min(len(names), rng.choice([0, 1, 2, 2])))})
 
         kinds = [kind for kind in ("matchAttribute", "distinctAttribute", "matchAttribute") if self.has(kind, 1.5)]
-        constraints = [{kind: rng.choice(CONSTRAINED)} | scope() for kind in kinds]
+        constraints = [{kind: ROOT if self.has("lists") else rng.choice(CONSTRAINED)} | scope() for kind in kinds]
         return present({"constraints": constraints, "config": self.has("config") and self.one_or_two(lambda: self.config() | scope())})
 
     def containers(self):

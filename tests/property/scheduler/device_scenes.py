@@ -22,7 +22,8 @@ CHANGES = {
 THEMES = {
     "selectors": ["selectors", "class selectors", "other class", "no attribute", "other driver", "qualified name"],
     "constraints": ["count", "requests", "matchAttribute", "distinctAttribute"],
-    "lists": ["lists", "count", "requests", "matchAttribute", "distinctAttribute"],
+    "lists": ["lists", "count", "requests", "matchAttribute"],
+    "distinct lists": ["lists", "count", "distinctAttribute"],
     "alternatives": ["firstAvailable", "requests", "config", "class config", "count", "two claims"],
     "all": ["All", "adminAccess", "flaw", "split", "two claims"],
     "admin": ["adminAccess", "requests", "two claims", "count"],
