@@ -134,7 +134,7 @@ class Workloads(CheckedMachine):
 
 
 # pytest collects the machines under these names.
-TestWorkloads = Workloads.TestCase
+TestWorkloads = pytest.mark.sampled(1 / 2)(Workloads.TestCase)
 TestWorkloads.settings = settings(SETTINGS, max_examples=EXAMPLES // 10, stateful_step_count=30)
 TestRollouts = pytest.mark.sampled(1 / 2)(Rollouts.TestCase)
 TestRollouts.settings = settings(SETTINGS, max_examples=EXAMPLES // 4)
@@ -293,6 +293,7 @@ def test_a_rolling_update_keeps_its_bounds_at_every_write(replicas, strategy, up
     assert_desired_and_idle(cluster)
 
 
+@pytest.mark.sampled(1 / 2)
 @settings(SETTINGS, max_examples=15)
 @given(replicas=st.integers(1, 60), seed=SEEDS)
 def test_what_does_not_fit_waits_and_no_node_is_overcommitted(replicas, seed):

@@ -4,6 +4,7 @@ With ``--hypothesis-profile seeds``, this shows how much that depends on the see
 """
 
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from hypothesis import Phase, settings
@@ -33,6 +34,12 @@ def quorum_machine():
 def lifecycles(theme):
     with first_examples(lifecycle_share(theme)):
         test_convergence.test_every_controller_keeps_its_invariants(theme)
+
+
+def round_trips(theme):
+    test = test_convergence.test_no_controller_keeps_anything_of_an_undone_edit
+    with first_examples(share_of(test)), patch.object(test_convergence, "check_steps", lambda run, steps: run(steps)):  # no shrinking
+        test(theme)
 
 
 def limits(ask):
@@ -123,6 +130,18 @@ BUGS = {
     ),
     "a crashed kubelet forgets only the first container's back-off": (
         KUBELET_FAULTS, "kubelet", "downtime:Downtime.forget_failures", "state.containers:", "state.containers[:1]:",
+    ),
+    # An edit is seldom undone.
+    "a Job reports only its first suspension": (
+        partial(round_trips, "Job"), "controllers", "job.sync:Sync.suspend_or_resume", ' or existing["status"] != "True"', "",
+    ),
+    "an index stays completed while it is scaled away": (
+        partial(round_trips, "Job"), "controllers", "job.sync:Sync.sync_indexes",
+        '"completedIndexes", ""), completions)', '"completedIndexes", ""), 10**5)',
+    ),
+    "a DaemonSet keeps a removed minReadySeconds": (
+        partial(round_trips, "DaemonSet"), "controllers", "daemonset:_Sync.__init__",
+        '"minReadySeconds", 0)', '"minReadySeconds") or (view.derived(DaemonPods).of(self.uid).signature or (0, 0))[1]',
     ),
 }  # fmt: skip
 

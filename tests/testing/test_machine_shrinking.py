@@ -1,8 +1,11 @@
 """Once a machine has failed, it starts no cluster for steps that have passed before, and the user's code cannot tell."""
 
+import re
+
 import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis import strategies as st
+from hypothesis.internal import branches
 from hypothesis.stateful import Bundle, initialize, invariant, precondition, rule, run_state_machine_as_test
 
 from kubesim.testing import ClusterMachine, healing_machine
@@ -124,6 +127,21 @@ def test_a_machine_gives_its_verdict_if_hypothesis_lacks_a_private_attribute(mon
     assert any(checked)
     steps, _ = shrink(Adding)
     assert sum("state.add(" in each for each in steps) == 2
+
+
+@pytest.mark.slow
+def test_the_explanation_of_a_failure_names_only_lines_of_the_user():
+    class Branching(Adding):
+        def check_converged(self):
+            if sum(self.numbers) >= 3:
+                self.cluster.waits()  # lines of kubesim that only the failing examples run
+            super().check_converged()
+
+    should_trace = branches.should_trace_lines
+    notes, _ = shrink(Branching)
+    assert set(re.findall(r"(\S+\.py):\d+", "\n".join(notes))) == {__file__}
+    assert not re.search(r"and \d\d+ more", "\n".join(notes))
+    assert branches.should_trace_lines is should_trace
 
 
 def test_postponed_steps_run_in_order_before_a_new_one():

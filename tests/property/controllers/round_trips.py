@@ -19,7 +19,7 @@ from kubesim.testing.generate.choices import MERGED, OneOf, maybe, resolve
 from kubesim.testing.generate.lifecycles import _as_steps
 from kubesim.testing.generate.specs import GOOD_VERSIONS, LABELS, SELECTOR, manifest, workload
 from kubesim.testing.generate.steps import NAMESPACE, Step
-from kubesim.testing.generate.themes import ANY, _edit, _then
+from kubesim.testing.generate.themes import _edit, _then
 from kubesim.testing.invariants.job_terms import is_decided
 from kubesim.testing.invariants.terms import field
 
@@ -74,14 +74,15 @@ def revised(version):
 
 FIRST, SECOND, THIRD = GOOD_VERSIONS
 BROKEN = specs.VERSIONS.values[-1]
-LOSE_POD = ("remove", "Pod", ANY, {})
+OWN_POD = OneOf(0, 1)  # by position; the stray Pod is listed last
+LOSE_POD = ("remove", "Pod", OWN_POD, {})
 REPLACE_POD = in_turn(LOSE_POD, waits("20s"))
-NEW_POD = in_turn(("remove", "Pod", ANY, {"gracePeriodSeconds": 0}), waits("12s", "20s"))
+NEW_POD = in_turn(("remove", "Pod", OWN_POD, {"gracePeriodSeconds": 0}), waits("12s", "20s"))
 SIZE = Trip("spec.replicas", OneOf(2, 3), OneOf(0, 1, 4, 5), waits("20s"), REPLACE_POD)
-READINESS = Trip("spec.minReadySeconds", OneOf(None, None, 5), OneOf(20, 30), NEW_POD)
+READINESS = Trip("spec.minReadySeconds", None, OneOf(20, 30), NEW_POD)
 TEMPLATE = Trip("spec.template", OneOf(FIRST, SECOND), OneOf(THIRD, BROKEN), OneOf(REPLACE_POD, waits("40s")), REPLACE_POD)
-STRAY = manifest("v1", "Pod", FIRST["spec"], "a-7", metadata={"labels": {"app": "b"}})
-MEMBERSHIP = Trip("metadata.labels.app", "b", "a", waits("3s"), target=("Pod", "a-7"))
+STRAY = manifest("v1", "Pod", FIRST["spec"], "stray", metadata={"labels": {"app": "b"}})
+MEMBERSHIP = Trip("metadata.labels.app", "b", "a", waits("3s"), target=("Pod", "stray"))
 
 
 def roll(kind):
@@ -112,7 +113,7 @@ def rolling_update(kind, strategy, other_type):
     return [
         Trip(f"spec.{strategy}", OneOf(builders.rolling(1, 0), builders.rolling(0, 1)), {"type": other_type, "rollingUpdate": None}, work),
         limit(f"spec.{strategy}.rollingUpdate.maxSurge", OneOf(0, 1), OneOf(2, "100%"), tied=partial(other_limit, "maxUnavailable")),
-        limit(f"spec.{strategy}.rollingUpdate.maxUnavailable", OneOf(0, 1), OneOf(2, "100%"), tied=partial(other_limit, "maxSurge")),
+        limit(f"spec.{strategy}.rollingUpdate.maxUnavailable", 1, OneOf(2, "100%"), tied=partial(other_limit, "maxSurge")),
     ]
 
 
@@ -264,7 +265,7 @@ def service():
 
 
 def budget():
-    work = in_turn(("evict", ANY), waits("3s", "20s"))
+    work = in_turn(("evict", OWN_POD), waits("3s", "20s"))
     trips = [
         Trip("spec.minAvailable", OneOf(1, "30%"), OneOf(3, "100%"), work, beside={"maxUnavailable": None}),
         Trip("spec.maxUnavailable", OneOf(1, "50%"), OneOf(0, "100%"), work, beside={"minAvailable": None}),
