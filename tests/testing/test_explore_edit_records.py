@@ -35,7 +35,7 @@ def as_a_history(client, obj, page, old, new):
 
 
 def as_a_job(client, obj, page, old, new):
-    ensure(client, job(f"migrate-{old}-to-{new}", obj))
+    ensure(client, job(f"migrate-{old.lower()}-to-{new}", obj))
 
 
 RECORDS = [in_status, in_an_annotation, as_a_count, as_a_count_on_the_child, as_a_history, as_a_job]
