@@ -141,8 +141,9 @@ def _stuck_termination(target: Target, parameters: Parameters, stream: Stream) -
             undos[worker.uid] = target.effects.hold(("sandbox", worker.uid), begin, partial(_set_sandbox_stuck, worker, False))
 
     def on_stop(node: str, uid: str) -> None:
-        if worker := target.kubelets.nodes[node].workers.get(uid):
-            hold(worker)
+        agent = target.kubelets.nodes.get(node)
+        if agent is not None and uid in agent.workers:
+            hold(agent.workers[uid])
 
     def end() -> None:
         target.kubelets.stop_listeners.remove(on_stop)
