@@ -7,7 +7,7 @@ Their *built-in* rules inject faults into a simulation, and the user's subclass 
 - It gives the user's rules a fair share of the steps. Hypothesis has no weights for rules, so they are listed several times. It also
   turns random rules off in each example; ``Turns`` replaces those *switches*.
 - It makes shrinking cheaper. ``KnownSteps`` *postpones* the steps that have passed in an earlier example, until a new step follows.
-  Hypothesis then traces only the user's code.
+  ``shrinking.py`` adapts hypothesis's own shrinker.
 - It fails if the user's rules or checks never run, or if a check returns its failure.
 
 Much of this needs private attributes of hypothesis, such as ``_rules_strategy``, which draws the rule and the arguments of each step.
@@ -37,7 +37,7 @@ from kubesim.testing.machine_record import MachineRecord
 from kubesim.testing.machine_verdicts import fail_unless_ignored
 from kubesim.testing.search.errors import is_failure
 from kubesim.testing.search.report import InconclusiveWarning
-from kubesim.testing.traced_lines import trace_only_user_code
+from kubesim.testing.shrinking import drop_steps_first, trace_only_user_code
 from kubesim.testing.turns import CHECKPOINT, Rule, Step, Turns, rule_name
 from kubesim.testing.unused_code import unused_code
 
@@ -281,6 +281,7 @@ class ExampleDriver:
             return None
         will_shrink = self.test_settings is not None and Phase.shrink in self.test_settings.phases
         if will_shrink and not self.record.has_failed:
+            drop_steps_first()
             headline = f"{type(error).__name__}: {error}".splitlines()[0]
             console.say(f"{type(self._machine).__name__} has found a failure, and is shrinking it: {headline:.200}")
         self.record.has_failed = True

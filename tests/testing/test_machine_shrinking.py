@@ -130,6 +130,27 @@ def test_a_machine_gives_its_verdict_if_hypothesis_lacks_a_private_attribute(mon
 
 
 @pytest.mark.slow
+def test_needless_steps_are_dropped_before_any_is_changed():
+    runs = []
+
+    class Long(Adding):
+        """Only its first long example fails, and any that has a part of the same steps, with the last one."""
+
+        @rule(number=st.integers(0, 10**6))
+        def add(self, number):
+            self.numbers.append(number)
+
+        def check_converged(self):
+            if runs or len(set(self.numbers)) >= 8:
+                runs.append(self.numbers)
+                assert self.numbers[-1:] != runs[0][-1:] or not set(self.numbers) <= set(runs[0])
+
+    with pytest.raises(AssertionError):
+        run_state_machine_as_test(seed(1)(Long), settings=settings(SHRINKING, stateful_step_count=20, report_multiple_bugs=False))
+    assert runs[0][-1:] in runs[:15]
+
+
+@pytest.mark.slow
 def test_the_explanation_of_a_failure_names_only_lines_of_the_user():
     class Branching(Adding):
         def check_converged(self):

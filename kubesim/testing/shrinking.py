@@ -1,0 +1,69 @@
+"""Adapts hypothesis's shrinker to state machines whose every example costs a cluster and an operator.
+
+Both changes need private attributes of hypothesis. If it renames one, only speed is lost.
+
+- The shrinker begins by replacing each step with every simpler rule, followed by random steps. That takes hundreds of runs for an
+  example of twenty steps, most of which the failure does not need. Here it begins by dropping steps instead.
+- The *explain* phase names the first line that only the failing examples ran. For that it traces every line of every run, and arms each
+  line again for the next. Here it traces only the user's code.
+"""
+
+import os
+import sys
+import sysconfig
+from functools import partial
+from traceback import walk_stack
+from typing import Any
+
+from hypothesis import stateful
+from hypothesis.control import cleanup
+
+KUBESIM_FOLDER = os.path.dirname(os.path.dirname(__file__)) + os.sep
+STDLIB_FOLDER = sysconfig.get_path("stdlib") + os.sep
+STEP_LABEL = getattr(stateful, "STATE_MACHINE_RUN_LABEL", None)  # of the span that has the drawn values of one step
+SHRINKER_ATTRIBUTES = ("initial_coarse_reduction", "consider_new_nodes", "nodes", "spans")
+
+
+def drop_steps_first() -> None:
+    """Change the shrinkers of the running test. Call this inside an example, since only the stack leads to hypothesis's runner."""
+    callers = (frame.f_locals.get("self") for frame, _ in walk_stack(sys._getframe()))
+    runner = next((each for each in callers if type(each).__name__ == "ConjectureRunner"), None)
+    if runner is not None and hasattr(runner, "new_shrinker"):
+        runner.new_shrinker = partial(_new_shrinker, runner.new_shrinker)
+
+
+def _new_shrinker(make: Any, *arguments: Any, **options: Any) -> Any:
+    shrinker = make(*arguments, **options)
+    if STEP_LABEL is not None and all(hasattr(shrinker, name) for name in SHRINKER_ATTRIBUTES):
+        shrinker.initial_coarse_reduction = partial(_drop_steps, shrinker)
+    return shrinker
+
+
+def _drop_steps(shrinker: Any) -> None:
+    """Try the example without each half of its steps, then without each quarter, and so on down to single steps."""
+    size = len(_steps_of(shrinker))
+    while size > 1:
+        size = (size + 1) // 2
+        for first in reversed(range(0, len(_steps_of(shrinker)), size)):
+            if dropped := _steps_of(shrinker)[first : first + size]:
+                nodes = shrinker.nodes
+                shrinker.consider_new_nodes(nodes[: dropped[0].start] + nodes[dropped[-1].end :])
+
+
+def _steps_of(shrinker: Any) -> list[Any]:
+    """Return the spans of the steps after the first, which builds the simulation. An empty step draws only whether another follows."""
+    steps = [span for span in shrinker.spans if span.label == STEP_LABEL and span.end - span.start > 1]
+    return steps[1:]
+
+
+def trace_only_user_code() -> None:
+    """Leave out kubesim and the installed libraries, until the running example ends."""
+    tracing = getattr(sys.modules.get("hypothesis.internal.branches"), "__dict__", {})
+    should_trace = tracing.get("should_trace_lines")
+    if should_trace is not None:
+        tracing["should_trace_lines"] = lambda path: not _is_library(path) and should_trace(path)
+        cleanup(lambda: tracing.update(should_trace_lines=should_trace))
+
+
+def _is_library(path: str) -> bool:
+    return path.startswith((KUBESIM_FOLDER, STDLIB_FOLDER)) or "site-packages" in path or "dist-packages" in path
