@@ -2,11 +2,14 @@
 
 from collections.abc import Iterator
 
+import pytest
+
 from kubesim.api import data
 from kubesim.api.schema import definition, values_of
 from kubesim.server.apiserver.discovery.custom_schemas import custom_schemas
 from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
+from kubesim.server.embedded import Embedded
 from tests.server.door import Door
 
 DEPLOYMENT_STRATEGY = "io.k8s.api.apps.v1.DeploymentStrategy"
@@ -79,6 +82,15 @@ def test_enumerated_fields_exist_and_their_values_are_sorted() -> None:
         assert list(values) == sorted(set(values)), field
     assert values_of(DEPLOYMENT_STRATEGY, "type") == ("Recreate", "RollingUpdate")
     assert values_of(DEPLOYMENT_STRATEGY, "rollingUpdate") == ()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("version", "added"), [("1.36", []), ("1.38", ["Recreate"])])
+def test_the_schema_lists_the_update_strategies_that_the_version_accepts(version, added):
+    with Embedded(nodes=0, kubernetes_version=version) as served:
+        schemas = served.client.get("/openapi/v3/apis/apps/v1")["components"]["schemas"]
+    strategy = schemas["io.k8s.api.apps.v1.StatefulSetUpdateStrategy"]
+    assert strategy["properties"]["type"]["enum"] == ["OnDelete", *added, "RollingUpdate"]
 
 
 def test_a_controller_writes_as_the_program_that_it_is_part_of(door: Door) -> None:

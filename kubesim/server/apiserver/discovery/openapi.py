@@ -49,6 +49,8 @@ UNION_SCHEMAS: dict[str, Object] = {
     QUANTITY: {"oneOf": [{"type": "string"}, {"type": "number"}]},
     INT_OR_STRING: {"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]},
 }
+# The API data has the enumerations of the default version. A feature gate adds these values: (gate, value) by definition and field.
+GATED_ENUM_VALUES = {("io.k8s.api.apps.v1.StatefulSetUpdateStrategy", "type"): ("StatefulSetRecreateStrategy", "Recreate")}
 PATCH_TYPES = (
     "application/json-patch+json", "application/merge-patch+json", "application/strategic-merge-patch+json", "application/apply-patch+yaml",
 )  # fmt: skip
@@ -353,7 +355,7 @@ def _definition_schema(type_definition: Definition, referenced: set[str], releas
     result["properties"] = {}
     for name, field in type_definition.fields.items():
         if not is_unknown(type_definition.name, name, release):
-            result["properties"][name] = _property(type_definition.name, name, field, referenced)
+            result["properties"][name] = _property(type_definition.name, name, field, referenced, release)
     if type_definition.required:
         result["required"] = [name for name in type_definition.required if name in result["properties"]]
     if type_definition.map_type:
@@ -364,12 +366,18 @@ def _definition_schema(type_definition: Definition, referenced: set[str], releas
     return result
 
 
-def _property(owner: str, name: str, field: Field, referenced: set[str]) -> Object:
+def _enum_values(owner: str, name: str, release: Release) -> tuple[str, ...]:
+    values = schema.values_of(owner, name)
+    gate, gated_value = GATED_ENUM_VALUES.get((owner, name), ("", ""))
+    return tuple(sorted({*values, gated_value})) if gate and release.has(gate) else values
+
+
+def _property(owner: str, name: str, field: Field, referenced: set[str], release: Release) -> Object:
     text = schema.description(owner, name)
     result = _field_schema(field, referenced)
     if "$ref" in result:
         result = {"allOf": [result]}
-    values = schema.values_of(owner, name)
+    values = _enum_values(owner, name, release)
     if values:
         value_lines = "\n".join(f' - `"{value}"`' for value in values)
         text = f"{text}\n\nPossible enum values:\n{value_lines}"
