@@ -1,8 +1,10 @@
 """Add a version to ``kubesim/api/data`` from checkouts of kubernetes/api and kubernetes/website, without Kubernetes' own source.
 
-Fields come from the Go types, and the defaults of gates from the manual. Resources and roles stay those of the version before, and so does
-the type of each known field. ``[from-checkouts]`` in gates.toml names the version. A second run changes nothing.
-Example: ``python -m tools.api_data.from_checkouts ../api ../website``, with the former at the tag v0.38.0.
+New fields come from the Go types in kubernetes/api, and the defaults of feature gates from the pages of kubernetes/website. The resources,
+the roles and the types of existing fields stay as in the previous version. ``[from-checkouts]`` in gates.toml names the version to add.
+A second run changes nothing.
+
+Example: ``python -m tools.api_data.from_checkouts ../api ../website``, with ../api at the tag v0.38.0.
 """
 
 import argparse
@@ -24,6 +26,7 @@ from tools.api_data.go_types import GoField, Structs, read_structs
 from tools.api_data.modules import Upstream
 
 GATE_PAGES = "content/en/docs/reference/command-line-tools-reference/feature-gates"
+# The OpenAPI schema of each protobuf scalar type.
 SCALARS: dict[str, Node] = {
     "bool": {"type": "boolean"},
     "bytes": {"format": "byte"},
@@ -31,12 +34,13 @@ SCALARS: dict[str, Node] = {
     "int64": {"format": "int64"},
     "string": {"type": "string"},
 }
+# The OpenAPI extension for each marker in a Go comment, such as ``+listType=map``.
 MARKERS = {"listType": "list-type", "mapType": "map-type", "patchStrategy": "patch-strategy", "patchMergeKey": "patch-merge-key"}
-Files = dict[str, Any]  # the content of each data file
+Files = dict[str, Any]  # the decoded files of kubesim/api/data, by name without the suffix
 
 
 class Checkout(Upstream):
-    """A release whose ``cache`` is a checkout of kubernetes/api."""
+    """An upstream release that is read from a checkout of kubernetes/api, whose path is ``cache``."""
 
     def packages(self) -> Iterator[tuple[str, Path]]:
         """Yield each package of API types: the prefix of its OpenAPI definitions, and its folder."""
@@ -56,7 +60,8 @@ def main(arguments: list[str]) -> int:
     settings = tomllib.loads(SETTINGS.read_text(encoding="utf-8"))
     checkout = Checkout(settings["from-checkouts"]["tag"], options.api)
     files = {path.name.removesuffix(".json.gz"): json.loads(gzip.decompress(path.read_bytes())) for path in DATA.glob("*.json.gz")}
-    changed = dict.fromkeys(settings["from-checkouts"]["merged-gates"], True) | read_new_defaults(options.website, checkout.minor, files)
+    merged_gates = dict.fromkeys(settings["from-checkouts"]["merged-gates"], True)
+    changed = merged_gates | read_new_defaults(options.website, checkout.minor, files)
     defaults = with_defaults(files, checkout.minor, changed)
     if complaints := gates.complaints(defaults, settings):
         print(*complaints, f"Class each in {SETTINGS.name} as {', '.join(gates.CLASSES)}.", sep="\n", file=sys.stderr)
@@ -69,19 +74,23 @@ def main(arguments: list[str]) -> int:
 
 
 def read_new_defaults(website: Path, minor: int, files: Files) -> dict[str, bool]:
-    """Return the default of each gate that enters a stage in a version. The manual's older stages have mistakes, and are not read."""
+    """Return the default of each gate that enters a new stage, such as beta, in the version ``minor``.
+
+    The website has mistakes in the stages of earlier versions, so those are ignored.
+    """
     defaults = {}
     for path in sorted((website / GATE_PAGES).glob("[A-Z]*.md")):
         page = yaml.safe_load(path.read_text(encoding="utf-8").split("---")[1])
         for position, stage in enumerate(page["stages"]):
-            is_of_a_server = position == 0 or page["title"] in files["gates"]["onByDefault"]  # the manual also has those of client-go
-            if is_of_a_server and str(stage["fromVersion"]).split(".")[1] == str(minor):
+            # Skip a gate that is neither new nor in the data: the website also lists the gates of client-go.
+            is_server_gate = position == 0 or page["title"] in files["gates"]["onByDefault"]
+            if is_server_gate and str(stage["fromVersion"]).split(".")[1] == str(minor):
                 defaults[page["title"]] = stage["defaultValue"]
     return defaults
 
 
 def with_defaults(files: Files, minor: int, changed: Mapping[str, bool]) -> gates.Defaults:
-    """Return each gate's default in the earlier versions and in a new one."""
+    """Return each gate's default in every version up to ``minor``. ``changed`` has the defaults that are new in that version."""
     on_by_default = files["gates"]["onByDefault"]
     earlier = [each for each in map(int, files["roles"]) if each < minor]
     by_minor = {each: {name: each in minors for name, minors in on_by_default.items()} for each in earlier}
@@ -89,10 +98,10 @@ def with_defaults(files: Files, minor: int, changed: Mapping[str, bool]) -> gate
 
 
 def add_types(files: Files, checkout: Checkout) -> None:
-    """Add the fields and the types that a version is the first to have, and end the lifetime of the fields that it has lost."""
+    """Add the checkout's new fields and types to ``files``, and record the last version of each field that it has removed."""
     schema = files["schema"]
     history = files["field-history"]["fields"]
-    del history[MAIN_CONTAINER]
+    del history[MAIN_CONTAINER]  # ``with_routes`` derives it again
     structs = read_structs(checkout)
     messages = wire.read_messages(checkout, {name.rpartition(".")[0] for name in schema})
     for name in schema.keys() & structs.keys():
@@ -109,16 +118,16 @@ def add_types(files: Files, checkout: Checkout) -> None:
         go_fields["alwaysWritten"].pop(name, None)  # earlier versions must not write the new fields
         for field in new_structs[name]:
             history.setdefault(name, {}).setdefault(field, {})["first"] = checkout.minor
-    fill(schema, union.schema())
-    fill(files["documentation"], union.documentation())
-    fill(files["go-fields"], go_fields)
+    add_missing(schema, union.schema())
+    add_missing(files["documentation"], union.documentation())
+    add_missing(files["go-fields"], go_fields)
     files["field-history"] = with_routes(history, schema)
     used_messages = {name: messages[name] for name in messages.keys() & {*files["protobuf"], *map(_message_name, definitions)}}
-    files["protobuf"] = wire.merged([used_messages, files["protobuf"]])  # the last wins
+    files["protobuf"] = wire.merged([used_messages, files["protobuf"]])  # the existing messages take precedence
 
 
 def new_definitions(schema: Node, structs: Structs, messages: wire.Messages) -> dict[str, Node]:
-    """Return as OpenAPI definitions the fields that the schema lacks, with the types that they reach."""
+    """Return OpenAPI definitions for the fields that the schema lacks, and for the new types that those fields refer to."""
     definitions = {}
     pending = sorted(schema.keys() & structs.keys())
     while pending:
@@ -127,6 +136,7 @@ def new_definitions(schema: Node, structs: Structs, messages: wire.Messages) -> 
         fields = {field: go for field, go in structs[name].items() if field not in known}
         if name in definitions or (name in schema and not fields):
             continue
+        # JSON inlines the fields of an embedded struct, but protobuf keeps them in a message of their own.
         own = messages[_message_name(name)]
         embedded = [inner for _, field, wire_type, _ in own if field not in structs[name] for inner in messages.get(wire_type, ())]
         wire_fields = {each[1]: each for each in (*embedded, *own)}
@@ -140,6 +150,7 @@ def new_definitions(schema: Node, structs: Structs, messages: wire.Messages) -> 
 
 
 def _message_name(definition: str) -> str:
+    """Return the name of an OpenAPI definition's protobuf message."""
     return definition.replace("io.k8s", "k8s.io", 1)
 
 
@@ -161,17 +172,18 @@ def _property(go: GoField, wire_type: str, label: str) -> Node:
 
 
 def _description(comments: Sequence[str]) -> str:
+    """Return a Go comment as a description: without markers, TODOs and the text after ``---``, and with its lines unwrapped."""
     text = "\n".join(line for line in comments if not line.startswith(("+", "TODO"))).partition("---")[0]
     return re.sub(r"(?<!\n)\n(?![\n\s])", " ", text.strip())
 
 
-def fill(known: Any, new: Any) -> None:
-    """Add to nested dicts and lists what they lack."""
+def add_missing(known: Any, new: Any) -> None:
+    """Merge ``new`` into the nested dicts and lists of ``known``, in place. Existing values stay."""
     if isinstance(known, list):
         known += [item for item in new if item not in known]
     elif isinstance(known, dict):
         for key, value in new.items():
-            fill(known.setdefault(key, value), value)
+            add_missing(known.setdefault(key, value), value)
 
 
 if __name__ == "__main__":
