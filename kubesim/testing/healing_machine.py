@@ -17,6 +17,7 @@ The user's subclass may have any private name. So a machine's own begin with two
 use them. Most of its state is in ``machine._kubesim``, an ``ExampleDriver``.
 """
 
+import gc
 import inspect
 import sys
 from collections.abc import Callable
@@ -43,6 +44,7 @@ from kubesim.testing.unused_code import unused_code
 
 __tracebackhide__ = True  # pytest would print the source of each of our frames before the user's
 STEP_STRATEGY_ATTRIBUTES = ("rules", "is_valid", "enabled_rules_strategy")  # those of hypothesis's private strategy that are used here
+YOUNG_OBJECTS_MAX = 100_000  # net allocations of an example before a young collection; most examples have fewer
 
 
 def drawn_once(name: str, values: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
@@ -304,18 +306,26 @@ def _keep_example_young() -> None:
     """Keep the next machine out of the garbage collector's oldest generation, where only a scan of the whole heap would free it.
 
     A ``LongCall`` postpones garbage collection, so one spans the whole example. Hypothesis's record of the example does reach the
-    oldest generation, and must therefore drop its references to the machine.
+    oldest generation, and must therefore drop its references to the machine. Young collections wait too, since nearly all that an
+    example allocates lives until its end.
     """
     call = LongCall(kind=CREATION)
     record = current_build_context().data
 
+    own_thresholds = gc.get_threshold()
+    call.__enter__()
+    raised = gc.get_threshold()
+    is_postponed = raised != own_thresholds  # not if the application has tuned the collector
+    if is_postponed:
+        gc.set_threshold(YOUNG_OBJECTS_MAX, *raised[1:])
+
     @cleanup  # unlike ``teardown``, a subclass cannot override this
     def end() -> None:
+        if is_postponed and gc.get_threshold()[0] == YOUNG_OBJECTS_MAX:
+            gc.set_threshold(*raised)
         call.__exit__(None, None, None)
         # If hypothesis renames one of these, only speed is lost.
         vars(record).update(hypothesis_runner=None, _last_rejected_filter=None, _shared_strategy_draws={})
-
-    call.__enter__()
 
 
 def _skip_explaining_arguments() -> None:

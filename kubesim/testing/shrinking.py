@@ -41,6 +41,7 @@ def _new_shrinker(make: Any, *arguments: Any, **options: Any) -> Any:
 
 def _drop_steps(shrinker: Any) -> None:
     """Try the example without each half of its steps, then without each quarter, and so on down to single steps."""
+    _drop_rejected_rules(shrinker)
     size = len(_steps_of(shrinker))
     while size > 1:
         size = (size + 1) // 2
@@ -48,6 +49,16 @@ def _drop_steps(shrinker: Any) -> None:
             if dropped := _steps_of(shrinker)[first : first + size]:
                 nodes = shrinker.nodes
                 shrinker.consider_new_nodes(nodes[: dropped[0].start] + nodes[dropped[-1].end :])
+
+
+def _drop_rejected_rules(shrinker: Any) -> None:
+    """Keep only the last value of each draw of a rule. The others name rules that could not run, but might once a step is dropped."""
+    innermost = {span.start: span for span in shrinker.spans if span.end > span.start}
+    nodes = list(shrinker.nodes)
+    for step in reversed(_steps_of(shrinker)):
+        if rule := innermost.get(step.start + 1):
+            del nodes[rule.start : rule.end - 1]
+    shrinker.consider_new_nodes(tuple(nodes))
 
 
 def _steps_of(shrinker: Any) -> list[Any]:
