@@ -6,10 +6,12 @@ The simulation runs no application. A container with the setting ``listens`` has
 2. Declaring ports is optional. So if the *main* container, usually the first, declares none, it listens on all remaining ports.
 3. Any other container without ports, such as a log shipper, does not listen. Otherwise it would hide a Service's wrong ``targetPort``.
 
-For a probe, the probed container takes the remaining ports instead, since programs often serve their health on an undeclared port.
-The containers of a Pod share its address, so a probe may reach another container.
+For a probe, rule 2 applies to the probed container instead, even if it declares ports: programs often serve a health check on an
+undeclared port.
 
-Upstream: pkg/probe, for the messages.
+The containers of a Pod share its address, so a probe may reach another container, such as a sidecar proxy.
+
+Upstream: pkg/probe, for the messages of failed probes.
 """
 
 from collections.abc import Iterator
@@ -24,20 +26,20 @@ from kubesim.types import ReadOnlyObject
 
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 ALL_ADDRESSES = "0.0.0.0"
-NOT_FOUND = "HTTP probe failed with statuscode: 404"
-MALFORMED = "net/http: HTTP/1.x transport connection broken: malformed HTTP response"
+NOT_FOUND_MESSAGE = "HTTP probe failed with statuscode: 404"
+NOT_HTTP_MESSAGE = "net/http: HTTP/1.x transport connection broken: malformed HTTP response"
 
 
 class Refusal(NamedTuple):
-    """Why a port does not serve a client, and until when. ``response`` is what an HTTP probe reports if it can connect."""
+    """Why a port does not serve a client."""
 
-    cause: str
-    until_ns: int | None = None
-    response: str = ""
+    cause: str  # a phrase for ``waits`` and ``connect``, such as "nothing listens on port 81"
+    until_ns: int | None = None  # the time at which the port opens; None if waiting does not help
+    http_error: str = ""  # what an HTTP probe reports if the port accepts the connection; otherwise empty
 
 
 def has_listen_settings(behaviour: ContainerBehaviour) -> bool:
-    """Whether a container says where or when it listens. Only then do its probes depend on a port."""
+    """Whether a container has ``listens`` or ``listens-after``. Only then do its probes depend on a port."""
     return bool(behaviour.listens or behaviour.listens_after_ns)
 
 
@@ -49,25 +51,27 @@ def declared_ports(pod: ReadOnlyObject) -> Iterator[tuple[str, ReadOnlyObject]]:
 
 
 def listening_container(pod: ReadOnlyObject, behaviour: PodBehaviour, port: int, protocol: str, probed: str = "") -> str | None:
-    """Return the name of the container that has a port of the Pod's address, or None. Whether it listens now is not checked.
+    """Return the name of the container to which a port of the Pod belongs, or None. That container may not be listening yet.
 
-    ``probed`` is the container whose probe asks, if any.
+    If the client is a probe, ``probed`` is the name of that probe's container.
     """
     main = _main_container(pod)
     declaring = [name for name, each in declared_ports(pod) if each["containerPort"] == port and _protocol_of(each) == protocol]
-    # A setting for the whole Pod gives the port to all containers, so the likeliest one comes first.
-    for name in filter(None, (probed, *declaring, main["name"], *(each["name"] for each in _serving_containers(pod)))):
+    # A ``listens`` for the whole Pod applies to each of its containers. So the candidates are ordered, with the likeliest owner first.
+    candidates = (probed, *declaring, main["name"], *(each["name"] for each in _serving_containers(pod)))
+    for name in filter(None, candidates):
         listed = behaviour.of(name).listens if protocol == "TCP" else ()
         if any(each.port == port for each in listed) or (not listed and name in declaring):
             return str(name)
-    if not probed and (main.get("ports") or pod["spec"].get("hostNetwork")):  # it shares the node's ports, so it cannot have them all
+    # No container lists or declares the port, so rule 2 remains. It excludes a Pod on the host network, which shares the node's ports.
+    if not probed and (main.get("ports") or pod["spec"].get("hostNetwork")):
         return None
     name = probed or main["name"]
     return None if protocol == "TCP" and behaviour.of(name).listens else name
 
 
 def start_refusal(worker: PodContext, container: Container, port: int, time_ns: int) -> Refusal | None:
-    """Return a refusal if a container that has a port does not listen yet at a time in its latest run."""
+    """Return a refusal if ``listens-after`` still keeps a container's port closed at ``time_ns``, a time in the container's latest run."""
     delay_ns = worker.behaviour.of(container.parsed.name).listens_after_ns
     if delay_ns == NEVER_NS:
         return Refusal(f"port {port} never opens")
@@ -76,27 +80,30 @@ def start_refusal(worker: PodContext, container: Container, port: int, time_ns: 
     return None
 
 
-def probed_listener(worker: PodContext, container: Container, probe: ParsedProbe) -> str | None:
+def probe_target(worker: PodContext, container: Container, probe: ParsedProbe) -> str | None:
     """Return the name of the container that a container's probe reaches, or None."""
     return listening_container(worker.pod, worker.behaviour, probe.port, "TCP", container.parsed.name)
 
 
 def probe_failure(worker: PodContext, container: Container, probe: ParsedProbe) -> Answer | None:
-    """Return the result of a probe that gets no good response from its port, or else None."""
+    """Return the failed result, with upstream's message, if a probe's port is closed or serves another protocol or path. Else None."""
     refusal = _probe_refusal(worker, container, probe, worker.node.kernel.now_ns)
     if refusal is None:
         return None
     address = f"{probe.action.get('host') or worker.state.ip}:{probe.port}"
-    message = refusal.response or f"dial tcp {address}: connect: connection refused"
-    if probe.handler == "grpc":  # the client retries until the timeout, whatever the cause
+    message = refusal.http_error or f"dial tcp {address}: connect: connection refused"
+    if probe.handler == "grpc":  # the kubelet's gRPC client retries until the timeout, whatever the cause
         message = f'timeout: failed to connect service "{address}" within {format_duration(probe.timeout_ns)}: context deadline exceeded'
-    elif probe.handler == "httpGet" and message != NOT_FOUND:
+    elif probe.handler == "httpGet" and message != NOT_FOUND_MESSAGE:
         message = f'Get "{probe.action.get("scheme", "HTTP").lower()}://{address}{_path_of(probe)}": {message}'
     return Answer(False, message, refusal.until_ns)
 
 
 def probe_causes(worker: PodContext) -> Iterator[str]:
-    """Yield a phrase for each probe that keeps a container from being ready because of its port. The Pods of a template get equal ones."""
+    """Yield a phrase for each probe that fails at its port, and so keeps a container from being ready.
+
+    A phrase has no address or Pod name, so that ``waits`` can group the replicas of a workload.
+    """
     for container in worker.state.containers:
         if container.ready or not container.attempt:
             continue
@@ -104,19 +111,20 @@ def probe_causes(worker: PodContext) -> Iterator[str]:
         kinds: tuple[int, ...] = (READINESS, LIVENESS) if container.started else (STARTUP,)
         if container.status != RUNNING and container.history:
             time_ns = container.history.finished_ns
-            kinds = (STARTUP, LIVENESS)  # only these can have stopped it
+            kinds = (STARTUP, LIVENESS)  # a readiness probe cannot have stopped the container
         for probe in filter(None, (container.parsed.probes[kind] for kind in kinds)):
             if refusal := _probe_refusal(worker, container, probe, time_ns):
                 yield f'the {PROBE_NAMES[probe.kind].lower()} probe of "{container.parsed.name}" fails: {refusal.cause}'
-                if probe.kind == STARTUP:  # so the liveness probe has not run
+                if probe.kind == STARTUP:  # the liveness probe runs only after the startup probe has passed
                     break
 
 
 def _probe_refusal(worker: PodContext, container: Container, probe: ParsedProbe, time_ns: int) -> Refusal | None:
+    """Return why a probe's port does not serve it at ``time_ns``. None if it does, or if the probe is not checked, as an exec probe."""
     is_for_other_host = probe.action.get("host") and not worker.state.parsed.host_network
     if not probe.port or is_for_other_host or not has_listen_settings(worker.behaviour.of(container.parsed.name)):
         return None
-    name = probed_listener(worker, container, probe)
+    name = probe_target(worker, container, probe)
     if name is None:
         return Refusal(f"nothing listens on port {probe.port}")
     listener = worker.container(name)
@@ -128,15 +136,16 @@ def _probe_refusal(worker: PodContext, container: Container, probe: ParsedProbe,
 def _protocol_refusal(behaviour: ContainerBehaviour, probe: ParsedProbe) -> Refusal | None:
     """Return a refusal if an open port does not serve a probe's protocol or path."""
     entries = [each for each in behaviour.listens if each.port == probe.port]
-    if probe.handler == "tcpSocket" or not entries or any(not each.path and not each.is_grpc for each in entries):
+    serves_everything = not entries or any(not each.path and not each.is_grpc for each in entries)  # an inferred port, or a bare one
+    if probe.handler == "tcpSocket" or serves_everything:
         return None
     if probe.handler == "grpc":
         return None if any(each.is_grpc for each in entries) else Refusal(f"port {probe.port} serves HTTP, not gRPC")
     paths = [each.path for each in entries if each.path]
     if not paths:
-        return Refusal(f"port {probe.port} serves gRPC, not HTTP", response=MALFORMED)
+        return Refusal(f"port {probe.port} serves gRPC, not HTTP", http_error=NOT_HTTP_MESSAGE)
     path = _path_of(probe).partition("?")[0]
-    return None if path in paths else Refusal(f"port {probe.port} serves {', '.join(paths)}, not {path}", response=NOT_FOUND)
+    return None if path in paths else Refusal(f"port {probe.port} serves {', '.join(paths)}, not {path}", http_error=NOT_FOUND_MESSAGE)
 
 
 def _path_of(probe: ParsedProbe) -> str:

@@ -184,7 +184,7 @@ def _repeat_probes_of_ports(worker: PodContext, listener: Container) -> None:
     for container in worker.state.containers:
         if container is not listener and listeners.has_listen_settings(worker.behaviour.of(container.parsed.name)):
             probes = [each.parsed for each in container.probes or () if each]
-            if any(listeners.probed_listener(worker, container, each) == listener.parsed.name for each in probes):
+            if any(listeners.probe_target(worker, container, each) == listener.parsed.name for each in probes):
                 suspend_probes(worker, container)
                 worker.handle((REPROBE,))
 
