@@ -32,6 +32,12 @@ def test_an_invalid_entry_is_quoted(entry):
     assert f"{entry!r}: expected PORT, PORT/PATH or grpc:PORT" in problem
 
 
+@pytest.mark.parametrize("entry", ["8080/TCP", "53/udp"])
+def test_a_protocol_is_not_taken_for_a_path(entry):
+    [problem] = behaviour_of({"kubesim.dev/listens": entry}).problems
+    assert f"{entry!r}: a path follows the slash, not a protocol" in problem
+
+
 @pytest.mark.parametrize(
     ("settings", "action", "cause"),
     [

@@ -100,6 +100,8 @@ def _parse_listener(text: str) -> Listener:
     match = re.fullmatch(r"(grpc:)?([0-9]{1,5})(/.*)?", text)
     if match is None or not 0 < int(match[2]) <= PORT_MAX or (match[1] and match[3]):
         raise ValueError(f"{text!r}: expected PORT, PORT/PATH or grpc:PORT, with a port from 1 to {PORT_MAX}")
+    if match[3] and match[3].upper() in ("/TCP", "/UDP", "/SCTP"):  # as kubectl and docker print a port
+        raise ValueError(f"{text!r}: a path follows the slash, not a protocol; list only TCP ports, and declare others in the container")
     return Listener(int(match[2]), (match[3] or "").partition("?")[0], is_grpc=bool(match[1]))
 
 
