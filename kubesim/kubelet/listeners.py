@@ -100,23 +100,34 @@ def probe_failure(worker: PodContext, container: Container, probe: ParsedProbe) 
 
 
 def probe_causes(worker: PodContext) -> Iterator[str]:
-    """Yield a phrase for each probe that fails at its port, and so keeps a container from being ready.
+    """Yield a phrase for each probe that fails at its port, and so keeps a container from being ready or keeps restarting it.
 
     A phrase has no address or Pod name, so that ``waits`` can group the replicas of a workload.
     """
     for container in worker.state.containers:
-        if container.ready or not container.attempt:
-            continue
-        time_ns = worker.node.kernel.now_ns
-        kinds: tuple[int, ...] = (READINESS, LIVENESS) if container.started else (STARTUP,)
-        if container.status != RUNNING and container.history:
-            time_ns = container.history.finished_ns
-            kinds = (STARTUP, LIVENESS)  # a readiness probe cannot have stopped the container
+        kinds, time_ns = _suspect_probes(worker, container)
         for probe in filter(None, (container.parsed.probes[kind] for kind in kinds)):
             if refusal := _probe_refusal(worker, container, probe, time_ns):
                 yield f'the {PROBE_NAMES[probe.kind].lower()} probe of "{container.parsed.name}" fails: {refusal.cause}'
                 if probe.kind == STARTUP:  # the liveness probe runs only after the startup probe has passed
                     break
+
+
+def _suspect_probes(worker: PodContext, container: Container) -> tuple[tuple[int, ...], int]:
+    """Return the kinds of probe that may explain a container's trouble, and the time at which to check them."""
+    now_ns = worker.node.kernel.now_ns
+    if not container.attempt:
+        return (), now_ns
+    if container.ready:
+        # A run that outlasts the back-off is restarted at once, so a container can be ready nearly always and still be killed in each run.
+        probe = container.parsed.probes[LIVENESS]
+        if probe is None or container.attempt == 1 or worker.state.terminating:
+            return (), now_ns
+        earliest_kill_ns = container.started_ns + probe.initial_delay_ns + (probe.failure_threshold - 1) * probe.period_ns
+        return (LIVENESS,), max(now_ns, earliest_kill_ns)
+    if container.status != RUNNING and container.history:
+        return (STARTUP, LIVENESS), container.history.finished_ns  # a readiness probe cannot have stopped the container
+    return ((READINESS, LIVENESS) if container.started else (STARTUP,)), now_ns
 
 
 def _probe_refusal(worker: PodContext, container: Container, probe: ParsedProbe, time_ns: int) -> Refusal | None:

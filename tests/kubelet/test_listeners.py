@@ -66,6 +66,20 @@ def test_a_crash_loop_keeps_its_cause_and_ends_with_the_repair():
     assert is_ready(cluster.run_until_converged())
 
 
+@pytest.mark.parametrize(("broken", "repaired"), [({"listens": 81}, {"listens": 80}), ({"listensAfter": 421}, {"listensAfter": 419})])
+def test_waits_names_a_liveness_probe_that_keeps_restarting_a_ready_container(broken, repaired):
+    cluster = Cluster(nodes=1)
+    cluster.apply([behavior(**broken), shop(livenessProbe={"tcpSocket": {"port": 80}, "initialDelaySeconds": 400})])
+    assert not cluster.run_for("5m").waits()
+    [wait] = cluster.run_for("5m").waits()
+    assert is_ready(cluster)
+    assert wait.waits_for.startswith('its restarts to end; the liveness probe of "main" fails: ')
+    cluster.apply(behavior(**repaired))
+    assert not cluster.run_for("1s").waits()
+    [pod] = cluster.run_for("1h").list("Pod")
+    assert pod["status"]["containerStatuses"][0]["restartCount"] == 1
+
+
 @pytest.mark.parametrize("way", ["fork", "load", "dump"])
 def test_a_copy_keeps_the_settings_and_follows_an_edit(way, tmp_path):
     cluster = Cluster(nodes=1)

@@ -54,6 +54,8 @@ def pod_waits(
     claims = _ClaimExplainer(objects)
     for pod in objects("pods"):
         reason = reason_of(pod, drivers)
+        if not reason.text and kubelet_reasons and code_of(kubelet_reasons.get(key_of(pod))) == "probe":
+            reason = Reason("its restarts to end")  # it is ready between them
         if reason.text:
             reason = (
                 _kubelet_reason(pod, reason, kubelet_reasons) or _absent_scheduler_reason(pod, schedulers) or claims.extend(pod, reason)
