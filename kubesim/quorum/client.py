@@ -126,7 +126,12 @@ class _ClientFeed:
         """Wait until a member serves the watch. Raises its refusal, such as Compacted, or Unavailable after the client's timeout."""
         self._wait(lambda: self._record is not None, self._timeout_ns)
         if self._record is None:
-            raise copy(self._error or Unavailable(f"the watch of {self._watch.key!r}: the quorum is unavailable (no member has responded)"))
+            with self._environment.driver.exclusive():
+                self._note_end("no member has responded")
+                self._error = self._error or Unavailable(
+                    f"the watch of {self._watch.key!r}: the quorum is unavailable (no member has responded)"
+                )
+            raise copy(self._error)
 
     def _on_open(self, start_revision: int) -> None:
         if self._record is not None:  # it has moved to another member

@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 import pytest
 
 from kubesim import Quorum
-from kubesim.etcd import Compacted, Key, LeaseNotFound
+from kubesim.etcd import Compacted, Key, LeaseNotFound, Unavailable
 from kubesim.quorum.checks.operations import describe
 from kubesim.quorum.traffic import READ_VERBS, WRITE_VERBS
 from kubesim.testing import Violation, explore_quorum
@@ -23,6 +23,14 @@ def quorum():
 
 def lines_of(quorum):
     return [line.partition("  ")[2] or line for line in timeline(quorum, [])]
+
+
+def test_a_watch_that_times_out_is_not_shown_as_cancelled(quorum):
+    client = quorum.client("reader")
+    quorum.isolate("reader")
+    with pytest.raises(Unavailable):
+        client.watch("a")
+    assert [line for line in lines_of(quorum) if "watch" in line] == ["reader: watch 'a' does not start -> no member has responded"]
 
 
 def test_a_watch_is_shown_long_after_its_start_and_ends_once(quorum):
