@@ -138,6 +138,16 @@ def test_a_long_name_shows_the_refused_write():
     assert "must be no more than 63" in findings_of(story(labelling))[LONG_NAME]
 
 
+def test_a_long_name_shows_why_a_workload_gets_no_pod():
+    @for_site
+    def reconcile(client, owner):
+        name = kit.name_of(owner)
+        spec = builders.deployment("db", 1)["spec"]
+        ensure(client, make("StatefulSet", name, owner, "apps/v1", spec={key: spec[key] for key in ("selector", "template")}))
+
+    assert "last FailedCreate Event: Create Pod" in findings_of(story(reconcile))[LONG_NAME]
+
+
 @pytest.mark.parametrize(("length", "expected"), [(55, []), (56, [LONG_NAME])])
 def test_a_name_is_only_as_long_as_the_schema_allows(length, expected):
     definition = kit.definition()

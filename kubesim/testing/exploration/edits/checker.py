@@ -54,7 +54,7 @@ UNCHECKED = {
     SKIPPED_HISTORY: "skipped of the inputs' histories",
     ONLY_FAILED: "edit(s) whose objects were not compared because the operator fails",
     NO_STANDARD: "deletion(s) whose leftovers were not sought, because the scenario fails without that sample",
-    HISTORY: "edit(s) that differ only in a status, in claims, in old Jobs, or in labels or defaults that stay",
+    HISTORY: "edit(s) that differ only in a status, in claims, in old Jobs, or in labels, annotations or defaults that stay",
 }
 
 

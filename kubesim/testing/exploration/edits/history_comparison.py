@@ -156,7 +156,10 @@ class HistoryComparison:
         detail = f"the name has {len(long_name)} characters"
         if referrers:
             detail += f", also in {', '.join(each.name for each in referrers)}"
-        raise FailedHistory(run, Finding("end-state", f"it lacks children: {counts} ({detail})"))
+        summary = f"it lacks children: {counts} ({detail})"
+        if events := run.cluster.events(reason="FailedCreate"):  # a built-in controller's refused write is in no other part of the report
+            summary += f"\nlast FailedCreate Event: {events[-1]['message']}"
+        raise FailedHistory(run, Finding("end-state", summary))
 
     def _run_with_name(self, sample: Input, name: str, referrers: list[Input], expected: Counter[str]) -> HistoryRun:
         """Return a finished run in which the sample has another name. It has waited for the ``expected`` numbers of children."""
