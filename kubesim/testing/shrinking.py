@@ -1,11 +1,13 @@
-"""Adapts hypothesis's shrinker to state machines whose every example costs a cluster and an operator.
+"""Make hypothesis report a failure sooner for state machines in which each example starts a cluster and an operator.
 
-Both changes need private attributes of hypothesis. If it renames one, only speed is lost.
+The two changes below use private attributes of hypothesis. If it renames one, that change is skipped, and only speed is lost.
 
 - The shrinker begins by replacing each step with every simpler rule, followed by random steps. That takes hundreds of runs for an
   example of twenty steps, most of which the failure does not need. Here it begins by dropping steps instead.
-- The *explain* phase names the first line that only the failing examples ran. For that it traces every line of every run, and arms each
-  line again for the next. Here it traces only the user's code.
+- The *explain* phase names the first line that only the failing examples ran. For that it traces every line of every run. Here it traces
+  only the user's code.
+
+In hypothesis's terms, an example is a list of *nodes*, one for each drawn value, and a *span* is a labelled range of nodes.
 """
 
 import os
@@ -20,12 +22,12 @@ from hypothesis.control import cleanup
 
 KUBESIM_FOLDER = os.path.dirname(os.path.dirname(__file__)) + os.sep
 STDLIB_FOLDER = sysconfig.get_path("stdlib") + os.sep
-STEP_LABEL = getattr(stateful, "STATE_MACHINE_RUN_LABEL", None)  # of the span that has the drawn values of one step
+STEP_LABEL = getattr(stateful, "STATE_MACHINE_RUN_LABEL", None)  # the label of the span of one step
 SHRINKER_ATTRIBUTES = ("initial_coarse_reduction", "consider_new_nodes", "nodes", "spans")
 
 
 def drop_steps_first() -> None:
-    """Change the shrinkers of the running test. Call this inside an example, since only the stack leads to hypothesis's runner."""
+    """Make the running test's shrinker drop steps first. Call this inside an example, since the runner is found on the call stack."""
     callers = (frame.f_locals.get("self") for frame, _ in walk_stack(sys._getframe()))
     runner = next((each for each in callers if type(each).__name__ == "ConjectureRunner"), None)
     if runner is not None and hasattr(runner, "new_shrinker"):
@@ -52,7 +54,10 @@ def _drop_steps(shrinker: Any) -> None:
 
 
 def _drop_rejected_rules(shrinker: Any) -> None:
-    """Keep only the last value of each draw of a rule. The others name rules that could not run, but might once a step is dropped."""
+    """Remove the rejected draws of each step's rule.
+
+    Hypothesis draws rules until it gets one that can run. Once an earlier step is dropped, a rejected rule might run in its place.
+    """
     innermost = {span.start: span for span in shrinker.spans if span.end > span.start}
     nodes = list(shrinker.nodes)
     for step in reversed(_steps_of(shrinker)):
@@ -62,13 +67,13 @@ def _drop_rejected_rules(shrinker: Any) -> None:
 
 
 def _steps_of(shrinker: Any) -> list[Any]:
-    """Return the spans of the steps after the first, which builds the simulation. An empty step draws only whether another follows."""
+    """Return the spans of the steps after the first, which builds the simulation. A span with a single node has run no rule."""
     steps = [span for span in shrinker.spans if span.label == STEP_LABEL and span.end - span.start > 1]
     return steps[1:]
 
 
 def trace_only_user_code() -> None:
-    """Leave out kubesim and the installed libraries, until the running example ends."""
+    """Keep hypothesis from tracing kubesim and the installed libraries, until the running example ends."""
     tracing = getattr(sys.modules.get("hypothesis.internal.branches"), "__dict__", {})
     should_trace = tracing.get("should_trace_lines")
     if should_trace is not None:

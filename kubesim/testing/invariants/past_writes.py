@@ -1,4 +1,8 @@
-"""What two final checks need to know of the past. The cost is O(1) for each write."""
+"""Record two facts for the final checks that the final objects do not show. Each write costs O(1).
+
+- Which nodes went from Ready straight to Unknown. Only on such a node must every Pod have been marked as not ready.
+- Which ReplicaSets have lost the ownership of a terminating Pod. As upstream, a Deployment with the strategy Recreate may then stall.
+"""
 
 from kubesim._core.observe.tally import WriteObserver
 from kubesim.api import meta
@@ -10,7 +14,7 @@ from kubesim.types import Object
 
 
 class PastWrites(WriteObserver):
-    """Follows the writes of a cluster with a single apiserver. ``lost_while_ready`` and ``deserted_owners`` are as in ``State``."""
+    """Observes the writes of a cluster with a single apiserver. ``State`` describes ``lost_while_ready`` and ``deserted_owners``."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.resources = frozenset(("nodes", "pods", REPLICA_SETS))
@@ -23,13 +27,14 @@ class PastWrites(WriteObserver):
     def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Observe one write."""
         if request.resource == "pods":
-            self._follow_pod(obj, request.user)
+            self._note_owner_change(obj)
+            self._note_kubelet_return(request.user)
         elif request.resource == "nodes":
-            self._follow_readiness(obj)
-        else:
+            self._note_node_readiness(obj)
+        else:  # any write of a ReplicaSet wakes its Deployment's controller
             self.deserted_owners.discard(meta.uid_of(obj))
 
-    def _follow_readiness(self, node: Object) -> None:
+    def _note_node_readiness(self, node: Object) -> None:
         status = condition(node, "Ready").get("status")
         uid = meta.uid_of(node)
         if status != "Unknown":
@@ -41,15 +46,17 @@ class PastWrites(WriteObserver):
         else:
             self._ready_node_uids.discard(uid)
 
-    def _follow_pod(self, pod: Object, user: str) -> None:
-        """Note the two changes of a Pod that, as upstream, wake no controller."""
+    def _note_owner_change(self, pod: Object) -> None:
+        """Record the former owner of a terminating Pod whose ownerReference changes. As upstream, that write wakes no controller."""
         if meta.is_terminating(pod):
             owner = controller_uid(pod)
             former_owner = self._owners_of_terminating.get(meta.uid_of(pod), owner)
             self._owners_of_terminating[meta.uid_of(pod)] = owner
             if former_owner != owner:
                 self.deserted_owners.add(former_owner)
-        # A kubelet that is back may report its Pods as ready, and fail again before it has reported its node.
+
+    def _note_kubelet_return(self, user: str) -> None:
+        """Exempt a lost node once its kubelet writes a Pod. It may report the Pod as ready, and fail again before it reports its node."""
         node_name = user.removeprefix("system:node:")
         if node_name in self.lost_while_ready:
             kubelet = self._plane.kubelets.nodes.get(node_name)
