@@ -10,18 +10,17 @@ The two changes below use private attributes of hypothesis. If it renames one, t
 In hypothesis's terms, an example is a list of *nodes*, one for each drawn value, and a *span* is a labelled range of nodes.
 """
 
-import os
 import sys
 import sysconfig
-from functools import partial
+from functools import cache, partial
+from pathlib import PurePath
 from traceback import walk_stack
 from typing import Any
 
 from hypothesis import stateful
 from hypothesis.control import cleanup
 
-KUBESIM_FOLDER = os.path.dirname(os.path.dirname(__file__)) + os.sep
-STDLIB_FOLDER = sysconfig.get_path("stdlib") + os.sep
+LIBRARY_FOLDERS = (PurePath(__file__).parents[1], PurePath(sysconfig.get_path("stdlib")))
 STEP_LABEL = getattr(stateful, "STATE_MACHINE_RUN_LABEL", None)  # the label of the span of one step
 SHRINKER_ATTRIBUTES = ("initial_coarse_reduction", "consider_new_nodes", "nodes", "spans")
 
@@ -81,5 +80,6 @@ def trace_only_user_code() -> None:
         cleanup(lambda: tracing.update(should_trace_lines=should_trace))
 
 
+@cache
 def _is_library(path: str) -> bool:
-    return path.startswith((KUBESIM_FOLDER, STDLIB_FOLDER)) or "site-packages" in path or "dist-packages" in path
+    return any(map(PurePath(path).is_relative_to, LIBRARY_FOLDERS)) or "site-packages" in path or "dist-packages" in path
