@@ -25,11 +25,12 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError, already_exists, invalid
-from kubesim.api.gated_fields import gated_fields, without
+from kubesim.api.gated_fields import Use, gated_fields, without
 from kubesim.api.kinds import kinds_of
 from kubesim.api.kinds.event import size_limits, strict_errors
 from kubesim.api.kinds.parts.validation import create_errors
 from kubesim.api.limits import POD_COUNTS, check_pod_count, check_size
+from kubesim.api.meta import controller_of
 from kubesim.api.release import Release
 from kubesim.apiserver import routes
 from kubesim.apiserver.admission.chain import AdmissionChain
@@ -189,6 +190,8 @@ class Pipeline:
         """Drop the fields that the release does not store, and warn of each. Raises ApiError 400 for an unknown one under Strict."""
         kind = resource.kind
         uses = self._gated_fields.new_uses(obj, old, kind.schema)
+        if uses and old is None and resource.name == "replicasets.apps":
+            uses = self._uses_beyond_deployment(uses, request.namespace, obj)
         if not uses:
             return obj
         validation = request.options.get("fieldValidation", "")
@@ -201,6 +204,16 @@ class Pipeline:
             if use.rule.is_dropped:
                 obj = without(obj, use.path)
         return obj
+
+    def _uses_beyond_deployment(self, uses: list[Use], namespace: str, replica_set: Object) -> list[Use]:
+        """Leave out the features that a new ReplicaSet's Deployment uses, as a dumped one may although their gates are off.
+
+        If the templates differed, the controller would see a hash collision, and create ReplicaSets without end.
+        """
+        owner = controller_of(replica_set) or {}
+        deployment = self.storage.peek("deployments.apps", namespace, owner.get("name", ""))
+        in_use = {use.rule.feature for use in self._gated_fields.uses(deployment, "io.k8s.api.apps.v1.Deployment")}
+        return [use for use in uses if use.rule.feature not in in_use]
 
     def _admit_dynamic(self, write: Attributes, strategy: Strategy) -> Generator[Any, Any, tuple[Object, Operation]]:
         """Run mutating policies and webhooks. Return the mutated object, and the review to pass to the validating ones."""
