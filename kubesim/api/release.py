@@ -78,7 +78,9 @@ class Release:
     def warnings(self) -> Iterator[Problem]:
         """Yield what is not simulated as it was asked for."""
         if self.replaces:
-            text = f"Kubernetes {self.replaces} runs as {self.version}, since kubesim has 1.{OLDEST} to 1.{NEWEST}"
+            is_nearest = self.minor == _nearest_minor(int(self.replaces.removeprefix("1.")))  # an earlier kubesim may have chosen it
+            cause = f"since kubesim has 1.{OLDEST} to 1.{NEWEST}" if is_nearest else "as when it was saved; kubernetes_version changes that"
+            text = f"Kubernetes {self.replaces} runs as {self.version}, {cause}"
             yield Problem("kubernetes_version", text, code="other-version")
         for name, is_on in self.gates:
             if why := gates.gate_warning(name):
@@ -115,10 +117,14 @@ def parse_release(text: object) -> Release | None:
     if found is None:
         return None
     minor = int(found[1])
-    nearest = min(max(minor, OLDEST), NEWEST)
+    nearest = _nearest_minor(minor)
     if nearest != minor:
         return Release(nearest, PATCHES[nearest], replaces=f"1.{minor}")
     return Release(minor, PATCHES[minor] if found[2] is None else int(found[2]))
+
+
+def _nearest_minor(minor: int) -> int:
+    return min(max(minor, OLDEST), NEWEST)
 
 
 def _gate_values(given: FeatureGates) -> Mapping[str, bool]:

@@ -6,6 +6,7 @@ from kubesim import Cluster
 from kubesim.snapshot import read_snapshot
 from kubesim.snapshot.model import UNREAD
 from kubesim.snapshot.redaction import redact
+from kubesim.testing.builders import deployment
 from tests.snapshot.objects import node, obj, pod
 
 ALPHA, BETA = "scheduling.k8s.io/v1alpha2", "scheduling.k8s.io/v1beta1"
@@ -100,3 +101,23 @@ def test_what_kubesim_cannot_read_is_named_also_after_redaction(unknown, is_unre
 def test_an_alpha_field_is_named():
     with_key = pod("a", volumes=[{"name": "v", "projected": {"sources": [{"podCertificate": {"signerName": "a.io/b", "keyPath": "c"}}]}}])
     assert "the field podCertificate is not simulated: Pod default/a" in read_snapshot([*nodes("v1.36.2"), with_key]).warnings
+
+
+@pytest.mark.parametrize(
+    ("fields", "options"),
+    [({"podNetwork": "None"}, {}), ({"volumes": [{"name": "a", "emptyDir": {"mode": 0o700}}]}, {"kubernetes_version": "1.37"})],
+)
+def test_a_deployment_with_a_field_of_a_disabled_gate_gets_one_replica_set(fields, options):
+    web = deployment("web", 1)
+    web["spec"]["template"]["spec"] |= fields
+    with Cluster.from_snapshot([*nodes("v1.38.0"), web], **options) as cluster:
+        assert len(cluster.run_for("100ms").list("ReplicaSet")) == 1
+        assert cluster.run_for("1m").get("Deployment", "web")["status"]["availableReplicas"] == 1
+
+
+def test_a_cluster_that_was_saved_before_its_version_was_simulated_says_so(tmp_path):
+    path = tmp_path / "saved.json"
+    Cluster(nodes=0, kubernetes_version="1.37").save(path)
+    path.write_text(path.read_text().replace('"replaces":""', '"replaces":"1.38"'))
+    assert "1.38 runs as 1.37, as when it was saved" in warnings_of(Cluster.load(path))
+    assert "runs as" not in warnings_of(Cluster.load(path, kubernetes_version="1.38"))
