@@ -86,6 +86,15 @@ def test_a_dumped_stateful_set_with_recreate_turns_its_gate_on():
         assert images(cluster.run_until_converged()) == ["db:1"] * 2
 
 
+@pytest.mark.parametrize(("gates", "pod_count"), [(None, 3), ("StatefulSetRecreateStrategy=false", 0)])
+def test_a_stored_stateful_set_with_recreate_works_on_an_earlier_version(tmp_path, gates, pod_count):
+    cluster = Cluster(nodes=1, kubernetes_version="1.38")
+    cluster.apply(stateful_set())
+    cluster.save(tmp_path / "saved.json")
+    loaded = Cluster.load(tmp_path / "saved.json", kubernetes_version="1.37", feature_gates=gates)
+    assert len(loaded.run_for("1m").list("Pod")) == pod_count
+
+
 @BOTH
 def test_max_unavailable_and_the_pods_below_the_partition(version):
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}

@@ -111,7 +111,8 @@ class StatefulSetController(ControllerBase):
             has_max_unavailable=release.has("MaxUnavailableStatefulSet"),
             limits_above_partition=release.has("MaxUnavailableAbovePartition"),
             completes_on_delete=release.has("OnDeleteCompletesUpdate"),
-            has_recreate=release.has("StatefulSetRecreateStrategy"),
+            # Without the gate, only a dump or stored data has such a set. It keeps working, unless the user has turned the gate off.
+            has_recreate=dict(release.gates).get("StatefulSetRecreateStrategy", True),
             scales_down_first=release.has("ParallelScalesDownFirst"),
             has_exact_ordinals=release.has("ExactOrdinals"),
         )
