@@ -53,6 +53,7 @@ class FaultReach:
         self._named_kinds: dict[str, None] = {}  # those that ``fault_kinds`` has had at some time
         self._possible_kinds: set[str] = set()  # those that have had a target at some time
         self._programs_with_lost_events: dict[str, None] = {}
+        self.drawn_numbers: list[int] = []  # of the faults that the rule ``inject`` has started
 
     def look_for_targets(self, kinds: Collection[str] | None) -> bool:
         """Note which of these kinds have something to hit now, and return whether any has.
@@ -94,6 +95,14 @@ class FaultReach:
         is_pause_of_program = fault.kind.name == "pause" and fault.parameters["component"] in programs
         needs_time = is_pause_of_program or (fault.kind.name == STUCK_TERMINATION and bool(programs))
         return not needs_time or fault.duration_ns is None or fault.duration_ns > EXPIRING_NS_MAX
+
+    def prolong_stuck_terminations(self) -> None:
+        """Let the drawn ones last ``EXPIRING_NS_MAX`` from now. So long a fault would make a wait in one of the user's rules time out."""
+        faults = self._cluster.faults
+        for number, fault in faults.active().items():
+            if number in self.drawn_numbers and fault.kind.name == STUCK_TERMINATION and not self.should_end_early(fault):
+                faults.begin(fault._replace(duration_ns=EXPIRING_NS_MAX))
+        self.drawn_numbers.clear()
 
     def stuck_time_left_ns(self) -> int:
         """Return for how long the stuck terminations still last that ``heal`` would leave alone."""

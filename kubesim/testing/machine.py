@@ -205,7 +205,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
     def inject(self, fault: Object) -> None:
         """Start a fault, which ends by itself."""
         report_step(f"fault: {fault['kind']}")
-        self.cluster.inject(**fault)
+        self.__reach.drawn_numbers.append(self.cluster.inject(**fault))
         self.cluster.run_for(0)
 
     @precondition(lambda self: bool(self.cluster.supervisor.controllers) and not self.__later_faults().is_empty)
@@ -250,11 +250,12 @@ class ClusterMachine(HealingMachine, is_built_in=True):
     def heal(self) -> None:
         """End all faults, suspend CronJobs, and run until the cluster has converged.
 
-        A pause of a program and a stuck termination last for their duration, if that is at most 15 minutes. A fault with a later ``at``
-        still begins. If it has no duration, it then ends at once.
+        A pause of a program and a stuck termination last for their duration, if that is at most 15 minutes. A drawn stuck termination
+        lasts another 15 minutes. A fault with a later ``at`` still begins. If it has no duration, it then ends at once.
         """
         cluster = self.cluster
         cluster.run_for(0)  # a fault that was just injected begins only when the cluster runs
+        self.__reach.prolong_stuck_terminations()
         for number, fault in reversed(cluster.faults.active().items()):
             if self.__reach.should_end_early(fault):
                 cluster.faults.end(number)
@@ -345,7 +346,10 @@ class ClusterMachine(HealingMachine, is_built_in=True):
 
     def __check_while_pods_are_stuck(self) -> None:
         """Check the user's invariants just before a stuck termination ends. Few examples last until an operator has given up on a Pod."""
-        if self.invariants and (left_ns := self.__reach.stuck_time_left_ns()):
+        if not self.invariants:
+            return
+        self.__reach.prolong_stuck_terminations()
+        if left_ns := self.__reach.stuck_time_left_ns():
             self.__run_for(f"{(left_ns - 1) // SECOND}s")
             for each in self.invariants:
                 if all(condition(self) for condition in each.preconditions):

@@ -20,9 +20,10 @@ from kubesim.types import Object
 Names = tuple[str, ...]
 Parameters = st.SearchStrategy[Object]
 SHORT_DURATIONS = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
-LONG_DURATIONS = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
-PRESSURE_DURATIONS = st.integers(11, 400).map("{}s".format)  # a kubelet looks for pressure every 10 s
-STUCK_DURATIONS = any_of("7m", "15m")  # may outlast the time for which an operator waits for a Pod to stop
+LONG_SECONDS_MAX = 400  # a rule may wait for ten minutes, so every drawn fault has to end well before that
+LONG_DURATIONS = st.integers(1, LONG_SECONDS_MAX).map("{}s".format)  # may outlast the toleration of an unreachable node
+PRESSURE_DURATIONS = st.integers(11, LONG_SECONDS_MAX).map("{}s".format)  # a kubelet looks for pressure every 10 s
+STUCK_DURATIONS = st.just(f"{LONG_SECONDS_MAX}s")  # may outlast the time for which an operator waits for a Pod to stop
 LATENCIES = ("3s", "300ms", "20ms")
 
 
@@ -116,7 +117,8 @@ def _pause(targets: Targets) -> Parameters:
     """If the programs have a Lease, most pauses hold one of them up until a rival has had the time to take that over."""
     if not targets.lease_seconds:
         return _process(targets)
-    long_pause = _fields(component=any_of(*(targets.leaders or targets.programs)), duration=st.just(f"{3 * targets.lease_seconds}s"))
+    seconds = min(3 * targets.lease_seconds, LONG_SECONDS_MAX)
+    long_pause = _fields(component=any_of(*(targets.leaders or targets.programs)), duration=st.just(f"{seconds}s"))
     return any_of(True, True, True, False).flatmap(lambda is_long: long_pause if is_long else _process(targets))
 
 

@@ -9,7 +9,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.programs.progress import LEASES
 from kubesim.faults.contract import CONTROL_PLANE
 from kubesim.faults.hosts import Host
-from kubesim.testing.generate.fault_kinds import DEFAULT_KINDS, ROWS, Names, Targets
+from kubesim.testing.generate.fault_kinds import DEFAULT_KINDS, LONG_SECONDS_MAX, ROWS, Names, Targets
 from kubesim.testing.generate.objects import any_of
 from kubesim.types import Object
 
@@ -55,7 +55,7 @@ def targets_of(cluster: Cluster) -> Targets:
     return Targets(
         programs=programs,
         components=components,
-        lease_seconds=max((each.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS for each in leases), default=0),
+        lease_seconds=max(map(_duration_seconds, leases), default=0),
         leaders=tuple(name for name in programs if name in holders),
         nodes=nodes,
         pod_labels=_pod_labels(cluster),
@@ -70,9 +70,14 @@ def targets_of(cluster: Cluster) -> Targets:
 
 
 def _own_leases(cluster: Cluster) -> list[Object]:
-    """Return the specs of the Leases, apart from those of nodes and of the control plane."""
+    """Return the specs of the Leases, apart from those of nodes and of the control plane, and those that no drawn fault outlasts."""
     leases = (each for each in cluster.objects(LEASES) if meta.namespace_of(each) != "kube-node-lease")
-    return [each.get("spec") or {} for each in leases if not meta.name_of(each).startswith(BUILT_IN_LEASES)]
+    specs = (each.get("spec") or {} for each in leases if not meta.name_of(each).startswith(BUILT_IN_LEASES))
+    return [each for each in specs if _duration_seconds(each) < LONG_SECONDS_MAX]
+
+
+def _duration_seconds(lease_spec: Object) -> int:
+    return int(lease_spec.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS)
 
 
 def _pod_labels(cluster: Cluster) -> tuple[tuple[str, str], ...]:
