@@ -5,12 +5,13 @@ from contextlib import suppress
 from datetime import datetime
 
 import pytest
-from hypothesis import Phase, settings
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
 from hypothesis.stateful import invariant, rule, run_state_machine_as_test
 
-from kubesim import ApiError
+from kubesim import ApiError, Cluster
 from kubesim.controllers.common.owned_pods import is_ready
-from kubesim.testing import ClusterMachine, builders, explore
+from kubesim.testing import ClusterMachine, builders, explore, strategies
 from tests.testing.controllers.kit import (
     definition,
     ensure,
@@ -94,6 +95,23 @@ def test_a_pod_is_held_up_if_its_workload_is_scaled_down_and_an_assertion_waits_
     assert coverage.passed == coverage.runs == 1
 
 
+def test_a_wait_outlasts_the_back_off_that_follows_a_stuck_pod():
+    @for_site
+    def reconcile(client, obj):
+        pod = ensure(client, make("Pod", "db", obj, spec={"containers": [{"name": "db", **obj["spec"]}]}))
+        if pod["spec"]["containers"][0]["image"] != obj["spec"]["image"]:
+            client.delete("Pod", "db", preconditions={"uid": uid_of(pod)})
+            raise RuntimeError("the old Pod is still there")
+
+    def scenario(cluster):
+        story(reconcile, site(image="db:1"))(cluster)
+        cluster.apply(site(image="db:2"))
+        cluster.run_until(lambda _: [pod["spec"]["containers"][0]["image"] for pod in cluster.list("Pod")] == ["db:2"], "1m")
+        cluster.run_until_converged()
+
+    assert explore(scenario, faults="stuck-termination").passed == 1
+
+
 class Roll(ClusterMachine):
     is_fixed = False
 
@@ -124,6 +142,29 @@ def test_a_machine_finds_a_roll_that_gives_up_on_a_pod():
 
 def test_a_machine_passes_a_roll_that_waits():
     run_state_machine_as_test(PatientRoll, settings=settings(EXAMPLES, max_examples=15))
+
+
+def test_a_drawn_stuck_termination_is_prolonged_at_the_end_of_an_example():
+    machine = Roll()
+    machine.choose_seed(seed=0, shuffle_ties=False)
+    machine.inject({"kind": "stuck-termination", "selector": "site=blog", "duration": "10s"})
+    machine.upgrade()
+    with pytest.raises(AssertionError, match="both replicas are down"):
+        machine.teardown()
+
+
+@pytest.mark.parametrize("lease_seconds", [300, 3600])
+def test_no_drawn_fault_outlasts_a_wait_of_ten_minutes(lease_seconds):
+    cluster = Cluster(nodes=1)
+    story(rolling(is_fixed=True), site(image="db:1"))(cluster)
+    cluster.apply(make("Lease", "lock", version="coordination.k8s.io/v1", spec={"leaseDurationSeconds": lease_seconds}))
+
+    @settings(EXAMPLES, max_examples=5)
+    @given(st.lists(strategies.faults(cluster, ["pause", "stuck-termination"]), min_size=10))
+    def check(faults):
+        assert all(int(each["duration"].removesuffix("s")) <= 400 for each in faults)
+
+    check()
 
 
 # A leader goes on working after its Lease has expired.
@@ -271,3 +312,39 @@ def test_work_that_a_report_of_readiness_does_not_cover_may_be_late(late_work):
         assert cluster.get("ConfigMap", "shop")
 
     assert explore(scenario, faults="crash-before", budget=0).inconclusive
+
+
+@pytest.mark.filterwarnings("ignore::kubesim.testing.InconclusiveWarning")
+@pytest.mark.parametrize(
+    ("fault", "condition", "check"),
+    [
+        ("stuck-termination", "Site blog Ready", lambda cluster: len(cluster.list("Pod")) <= 4),
+        ("crash", "Site blog Ready", lambda cluster: cluster.get("Secret", "image")["metadata"]["labels"]["image"] == "web-2"),
+        (
+            "coalesce-events",
+            lambda cluster: cluster.virtual_seconds > 50,
+            lambda cluster: cluster.get("Site", "blog")["status"]["phase"] == "Ready",
+        ),
+    ],
+)
+def test_a_report_of_readiness_covers_no_stuck_pod_no_other_controller_and_no_later_wait(fault, condition, check):
+    @for_site
+    def deploy(client, obj):
+        spec = builders.deployment("web", 3, image=obj["spec"]["image"])["spec"]
+        written = client.patch("Deployment", "web", make("Deployment", "web", obj, "apps/v1", spec=spec), patch_type="apply")
+        set_status(client, obj, phase="Ready" if is_rolled_out(written) else "Running", image=obj["spec"]["image"])
+
+    @for_site
+    def label(client, obj):
+        client.patch("Secret", "image", make("Secret", "image", obj, labels=obj["spec"]), patch_type="apply")
+
+    def scenario(cluster):
+        cluster.apply(definition(), site(image="web-1"))
+        cluster.add_controller("Site", deploy, owns=["Deployment"])
+        cluster.add_controller("Site", label, name="labels")
+        cluster.run_for("20s")
+        cluster.apply(site(image="web-2"))
+        cluster.run_until(condition)
+        assert check(cluster)
+
+    assert explore(scenario, faults=fault, budget=0, max_runs=8).passed

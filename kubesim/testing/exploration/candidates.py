@@ -27,7 +27,7 @@ from kubesim.testing.search.plan import Injection, Plan
 WritesByStep = dict[int, list[Write]]
 SHORT_FAULT_SECONDS = 2
 LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default grace period
-STUCK_SECONDS = 15 * 60  # outlasts the usual timeouts of an operator, and fits into the time that a run with faults gets to recover
+STUCK_SECONDS = 15 * 60  # outlasts the usual timeouts of an operator
 STUCK_PODS_MAX = 3  # in each step
 
 

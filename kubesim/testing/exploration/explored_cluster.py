@@ -16,10 +16,11 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged, OnProgress
 from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.names import resource_of
+from kubesim.faults.kinds.workloads import STUCK_TERMINATION
 from kubesim.hosting.contract import Capability, Program
 from kubesim.hosting.threads import in_process
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE
+from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE, SECOND
 from kubesim.testing.convergence import converge
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest
@@ -163,7 +164,9 @@ class ExploredCluster(Cluster):
         return send()
 
     def _with_recovery_time(self, timeout: Duration) -> int:
-        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._exploration_run.expects_faults else 0))
+        run = self._exploration_run
+        stuck_ns = SECOND * sum(each.seconds for each in run.plan if each.kind == STUCK_TERMINATION)  # a long back-off may follow that
+        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS + stuck_ns if run.expects_faults else 0))
 
 
 def _is_webhook_failure(error: ApiError | ManifestError) -> bool:

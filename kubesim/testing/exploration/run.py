@@ -409,7 +409,7 @@ class Run:
         has_missed_steps = self.injector.missed_steps.stop > 0 or self.has_checked_in_downtime
         if has_missed_steps or self.excused_failure is not None or self.trace.step - 1 not in self.trace.condition_steps:
             return False
-        return readiness.is_reported_ready(self.state(), self.plan)
+        return readiness.is_reported_ready(self.state(), self.plan, self.cluster.kernel.now_ns)
 
     def _convergence_finding(self, error: NotConverged) -> Finding:
         """Return the finding for a cluster that does not converge.
