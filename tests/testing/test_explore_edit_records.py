@@ -28,6 +28,10 @@ def as_a_count_on_the_child(client, obj, page, old, new):
     annotations["upgrades"] = str(int(annotations["upgrades"]) + 1)
 
 
+def as_a_count_in_data(client, obj, page, old, new):
+    page["data"]["upgrades"] = str(int(page["data"]["upgrades"]) + 1)
+
+
 def as_a_history(client, obj, page, old, new):
     history = obj.get("status", {}).get("history", [])
     if new not in [each["to"] for each in history]:
@@ -38,21 +42,21 @@ def as_a_job(client, obj, page, old, new):
     ensure(client, job(f"migrate-{old.lower()}-to-{new}", obj))
 
 
-RECORDS = [in_status, in_an_annotation, as_a_count, as_a_count_on_the_child, as_a_history, as_a_job]
+RECORDS = [in_status, in_an_annotation, as_a_count, as_a_count_on_the_child, as_a_count_in_data, as_a_history, as_a_job]
 
 
 def upgrades(record, versions="123", is_late=False, also=lambda client, obj: None, **options):
     @for_site
     def reconcile(client, obj):
         new = obj["spec"].get("version", "0")
-        wanted = make("ConfigMap", "page", obj, data={"version": new})
+        wanted = make("ConfigMap", "page", obj, data={"version": new, "upgrades": "0"})
         wanted["metadata"]["annotations"] = {"upgrades": "0"}
         page = ensure(client, wanted)
         old = page["data"]["version"]
         if old != new:
             if not is_late:
                 record(client, obj, page, old, new)
-            client.update({**page, "data": wanted["data"]})
+            client.update({**page, "data": page["data"] | {"version": new}})
             if is_late:
                 record(client, obj, page, old, new)
         also(client, obj)
@@ -106,6 +110,27 @@ def test_a_number_that_ignores_the_edit_is_no_count():
         ensure(client, make("Secret", "key", obj, labels={"version": obj["spec"].get("version", "0")}))
 
     assert violation(upgrades(in_status, "21", also=label_once), edits="spec.version").name.startswith("edit/Secret")
+
+
+def test_an_entry_that_ignores_the_edit_is_no_count():
+    def write_once(client, obj):
+        ensure(client, make("ConfigMap", "first", obj, data={"version": obj["spec"].get("version", "0")}))
+
+    assert violation(upgrades(in_status, "21", also=write_once), edits="spec.version").name == "edit/ConfigMap/data"
+
+
+def test_the_record_of_a_site_that_is_created_after_an_edit_passes():
+    @for_site
+    def reconcile(client, obj):
+        seen = obj.get("status", {}).get("version", obj["spec"]["version"])
+        record = {"upgradedFrom": seen} if seen != obj["spec"]["version"] else {}
+        ensure(client, make("ConfigMap", obj["metadata"]["name"], obj))
+        set_status(client, obj, version=obj["spec"]["version"], **record)
+
+    steps = site(version="1"), site(version="1", size=2), site("shop", version="1"), site("shop", version="2")
+    coverage = explore(story(reconcile, *steps), faults="pause", budget=0)
+    assert coverage.passed == coverage.runs
+    assert "edit/Site.status.upgradedFrom" in coverage.warnings
 
 
 def test_the_job_of_the_old_spec_is_no_record():

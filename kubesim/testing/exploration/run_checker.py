@@ -47,6 +47,7 @@ from kubesim.testing.search.plan import EXTENSIONS_PER_RUN, FAULTS_MAX, Plan, en
 from kubesim.testing.search.report import MISSING_WATCH, Coverage, Finding, Violation
 from kubesim.testing.search.trial import outcome_of
 
+LATE_SAMPLES_MAX = 3  # each costs four runs or more
 SKIPPED_EDIT = "edit"  # the name of the warning
 RAN_AHEAD_REASON = "The controller was still recovering from a fault, or had missed what the scenario relies on."
 
@@ -132,8 +133,11 @@ class RunChecker(Subject):
     @cached_property
     def _own_edit_results(self) -> list[EditResult]:
         """For each edit that the scenario makes to one of its samples, how the result compares with creating the sample in that form."""
-        comparison = EditComparison(self.setup, self.samples)
-        return [comparison.check(edit, is_thorough=False) for edit in self.samples.own_edits]
+        return self._check_own_edits(self.samples)
+
+    def _check_own_edits(self, samples: Samples) -> list[EditResult]:
+        comparison = EditComparison(self.setup, samples)
+        return [comparison.check(edit, is_thorough=False) for edit in samples.own_edits]
 
     def _warn_of_own_edits(self, coverage: Coverage) -> None:
         """Warn if an object that the scenario has edited ends in another state than the same object would if it were created new.
@@ -341,7 +345,9 @@ class RunChecker(Subject):
     @cached_property
     def _record_facts(self) -> dict[str, Any]:
         """The facts of a ``Comparison`` for the exemption "skipped-edit"."""
-        results = [each for each in self._own_edit_results if each.records]
+        late_samples = (Samples(self.fault_free, uid) for uid in self.samples.late_uids[:LATE_SAMPLES_MAX])
+        late_results = [result for samples in late_samples for result in self._check_own_edits(samples)]
+        results = [each for each in (*self._own_edit_results, *late_results) if each.records]
         new_states = [each.states[0] for each in results]
         usual_jobs = {state.name_of(obj) for state in new_states for obj in (*state.objects["jobs.batch"], *state.objects["pods"])}
         return {"records": [record for each in results for record in each.records], "usual_jobs": usual_jobs}

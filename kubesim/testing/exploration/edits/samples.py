@@ -12,6 +12,7 @@ from kubesim.types import Object
 from kubesim.workload.manifests import Item
 
 NOT_BODY = ("apiVersion", "kind", "metadata", "status")
+EDIT_VERBS = ("patch", "update")
 OWN_EDITS_MAX = 10  # each costs two runs
 
 
@@ -87,17 +88,20 @@ class Samples:
         custom: The custom resources among them.
         by_resource: The same by their resource.
         own_edits: The scenario's later changes of a body.
+        late_uids: Those of the custom resources that the scenario creates only after these steps, and then edits.
+
+    With ``uid``, only the changes of that custom resource count.
     """
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: Run, uid: str = "") -> None:
         writes = run.trace.scenario_writes
         created_resources = {each.resource for each in writes if each.verb == "create"}
         # The search needs a sample. For an operator of built-in kinds, a Behavior has always been enough to get its histories checked.
         custom_resources = defined_resources(run.state()) & created_resources or {BEHAVIORS}
         custom_uids = {each.uid for each in writes if each.verb == "create" and each.resource in custom_resources}
         # The cluster is being built until the first step that changes or deletes a custom resource.
-        change_steps = [each.step for each in writes if each.verb != "create" and each.uid in custom_uids]
-        first_change_step = min(change_steps, default=run.trace.step)
+        changes = [each for each in writes if each.verb != "create" and each.uid in custom_uids and uid in ("", each.uid)]
+        first_change_step = min((each.step for each in changes), default=run.trace.step)
         creations = [each for each in writes if each.verb == "create" and each.step < first_change_step]
         operator_start_steps = [step for step in run.trace.first_steps.values() if step < first_change_step]
         self.steps = 1 + max([0, *operator_start_steps, *(each.step for each in creations)])
@@ -106,7 +110,9 @@ class Samples:
         self.by_resource: dict[str, list[Input]] = {}
         for sample in self.custom:
             self.by_resource.setdefault(sample.creation.resource, []).append(sample)
-        self.own_edits = [edit for sample in self.custom for edit in _edits_of(sample, writes)][:OWN_EDITS_MAX]
+        self.own_edits = [edit for sample in self.custom for edit in _edits_of(sample, changes)][:OWN_EDITS_MAX]
+        early_uids = {each.uid for each in creations}
+        self.late_uids = list(dict.fromkeys(each.uid for each in changes if each.verb in EDIT_VERBS and each.uid not in early_uids))
 
 
 def body_of(obj: Object) -> Object:
@@ -131,7 +137,7 @@ def _edits_of(sample: Input, writes: list[Write]) -> list[Edit]:
     edits = []
     before = body_of(sample.creation.obj)
     for write in writes:
-        if write.uid == sample.creation.uid and write.verb in ("patch", "update"):
+        if write.uid == sample.creation.uid and write.verb in EDIT_VERBS:
             after = body_of(write.obj)
             # These are the (path, value) pairs that only one of the two bodies has. The edit is named after the first of their paths.
             if changed := {*flatten(before)} ^ {*flatten(after)}:

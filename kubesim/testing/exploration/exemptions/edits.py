@@ -46,9 +46,10 @@ def is_old_job(difference: Difference) -> bool:
 
 
 def is_count_of_edits(difference: Difference, change: FieldChange, comparison: Comparison) -> bool:
-    """Whether a label or an annotation is a higher number than in a new cluster, where it is the same with both bodies."""
+    """Whether a label, annotation or ConfigMap's entry is a higher number than in a new cluster, which has the same with both bodies."""
     values = [str(each) for each in (*change.expected, *change.found)]
-    if not _LABEL.search(change.path) or len(values) != 2 or not all(each.isdecimal() for each in values):
+    may_count = _LABEL.search(change.path) or (difference.kind == "ConfigMap" and change.path.startswith("data."))
+    if not may_count or len(values) != 2 or not all(each.isdecimal() for each in values):
         return False
     expected, found = map(int, values)
     return found > expected and _is_unaffected(difference, change.path, comparison)
@@ -69,7 +70,7 @@ def is_of_jobs(difference: Difference) -> bool:
 
 def _is_unaffected(difference: Difference, path: str, comparison: Comparison) -> bool:
     effects = comparison.effects
-    return effects is not None and not any(each.name == difference.name and path in each.paths for each in effects)
+    return effects is not None and not any(each.name == difference.name and each.paths & {path, OBJECT_COUNT} for each in effects)
 
 
 def is_readiness(change: FieldChange) -> bool:

@@ -123,7 +123,7 @@ EXEMPTIONS = (
     Exemption("claim-template", _paths_like(r"volumeClaimTemplates\[[^]]*\]\.metadata"), OTHER_PAST),
     # A label or annotation with "generation" or "revision" in its key, since it counts updates.
     Exemption("version-label", _paths_like(r"(?:labels|annotations)\..*(?:generation|revision)"), OTHER_PAST),
-    # Any other label or annotation that counts edits. One that still has a number from the old body is reported.
+    # Any other label, annotation or entry of a ConfigMap that counts edits. One that still has a number from the old body is reported.
     Exemption("edit-count", _single_fields(edits.is_count_of_edits), Mode.EDIT),
     # A Job that only an edit creates, such as a migration. One that was made for the old body and is left over is reported.
     Exemption("upgrade-job", _whole_objects(edits.is_job_of_edit), Mode.EDIT),
