@@ -130,7 +130,6 @@ cdef class Strategy:
         return NO_DETAIL
 
     cdef int begin(self, int64_t now_ns) except -1:
-        """Begin a decision."""
         raise NotImplementedError
 
     cdef Action next_action(self) except *:

@@ -1,5 +1,3 @@
-"""Declarations for backend.pyx."""
-
 from libc.stdint cimport int64_t
 
 from kubesim._core.store.revision_store cimport RevisionStore

@@ -1,3 +1,1 @@
-"""Declarations for executor.pyx."""
-
 cpdef execute_kv(state, request)

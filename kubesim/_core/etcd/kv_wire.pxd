@@ -1,5 +1,3 @@
-"""Declarations for kv_wire.pyx."""
-
 cimport cython
 from libc.stdint cimport int64_t, uint64_t
 

@@ -25,7 +25,6 @@ cdef class WriteObserver:
         self.on_write(time_ns, request, obj, revision)
 
     cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
-        """Observe a write."""
         raise NotImplementedError
 
     cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):

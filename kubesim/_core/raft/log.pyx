@@ -119,7 +119,6 @@ cdef class MemoryStorage:
         self.replace([placeholder(self.find_term(index), index)] + self.stored[index - self.offset + 1 :])
 
     def snapshot(self):
-        """Return the newest snapshot."""
         return self.snapshot_state
 
 
@@ -146,7 +145,6 @@ cdef class RaftLog:
 
     @property
     def last_term(self):
-        """The term of the last entry."""
         return self.term(self.last())
 
     cdef int64_t first(self) except? -1:

@@ -1,4 +1,4 @@
-# Declarations for attempts.pyx. An *attempt* is one Pod object of a replay; an interrupted Pod of the trace gets another attempt.
+# An *attempt* is one Pod object of a replay; an interrupted Pod of the trace gets another attempt.
 cimport cython
 from libc.stdint cimport int64_t
 

@@ -176,7 +176,6 @@ cdef class Progress(Actor):
         return llround(time_ns * (<double> self.unit_P[unit].size / self.nominal_size_J[job]) + self.correction_ns_JT[job, total])
 
     def unit_of(self, Py_ssize_t pod):
-        """Return the unit of a Pod."""
         return self.pod_P[pod].unit
 
     def pods_of(self, Py_ssize_t unit):

@@ -57,7 +57,6 @@ cdef class Speeds:
             self.change_node(node_name).append(unit)
 
     def stopped(self, Py_ssize_t pod):
-        """Note that a Pod has stopped."""
         if self.units_on is not None:
             self.change_node(self.node_P[pod]).remove(self.progress.pod_P[pod].unit)
         self.node_P[pod] = None

@@ -1,4 +1,4 @@
-# Declarations for steps.pyx. A *step* is an event of a replay. ``Steps`` calls it directly, without the *kernel* (the simulation's event
+# A *step* is an event of a replay. ``Steps`` calls it directly, without the *kernel* (the simulation's event
 # loop), if it would be the kernel's next event anyway. An *instant* is one value of the simulated clock, and can have many events.
 cimport cython
 from libc.stdint cimport int64_t

@@ -137,7 +137,6 @@ cdef class Queue:
                 return queued
 
     def has_active(self):
-        """Return whether the active queue has an entry."""
         return self.active.first() is not None
 
     def pop_equivalent(self, is_equivalent, Py_ssize_t count_max):

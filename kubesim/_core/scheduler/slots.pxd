@@ -1,4 +1,4 @@
-# Declarations for slots.pyx. The suffix of an array gives its shape: S slots, F fields, and W resource columns.
+# The suffix of an array gives its shape: S slots, F fields, and W resource columns.
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.frontiers cimport Frontiers, Subtree

@@ -1,5 +1,3 @@
-"""Declarations for grpc_messages.pyx."""
-
 from libc.stdint cimport int64_t
 
 cpdef bytes with_length_prefix(bytes data)

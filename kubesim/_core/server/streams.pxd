@@ -1,5 +1,3 @@
-"""Declarations for streams.pyx."""
-
 from libc.stdint cimport int64_t
 
 cdef class Sender:

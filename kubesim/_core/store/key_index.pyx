@@ -120,7 +120,6 @@ cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragments, Py_ssize_t
 
 
 cdef inline Py_ssize_t common_prefix_size(PyObject* key, PyObject* other) noexcept nogil:
-    """The length of the common prefix."""
     cdef Py_ssize_t size = min(bytes_size(key), bytes_size(other)), shared = 0
     while shared < size and bytes_data(key)[shared] == bytes_data(other)[shared]:
         shared += 1

@@ -1,5 +1,3 @@
-"""Declarations for plain_calls.pyx."""
-
 cdef bytes as_bytes(object text, str what)
 cdef bytes as_key(object text)
 cpdef tuple key_or_range(object key, object end, object prefix)

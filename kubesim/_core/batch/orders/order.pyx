@@ -44,7 +44,6 @@ cdef class Order:
         raise NotImplementedError
 
     cdef int begin(self, int64_t now_ns) except -1:
-        """Begin a decision."""
         return self.rewind()
 
     cdef bint rank_again(self, int64_t now_ns) except -1:
