@@ -15,7 +15,7 @@ cdef class PodCounts:
     cdef readonly dict groups          # group key -> LabelGroup
     cdef readonly dict counters        # query -> Counter
     cdef readonly dict counts_by_term  # AffinityTerm -> TermCounts
-    cdef dict groups_by_label          # label -> value -> group key -> LabelGroup; only for the labels that a query has named
+    cdef dict groups_by_label          # label -> value -> group key -> LabelGroup; for the labels that queries have named, or all
     cdef SelectorIndex counters_by_selector  # by the first selector of their query
     cdef SelectorIndex term_counts_by_selector
     cdef dict nominated_terms          # AffinityTerm -> how many nominated Pods have it

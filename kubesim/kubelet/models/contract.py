@@ -68,18 +68,18 @@ class ContainerBehaviour:
     run_for_ns: IntOrDistribution | None = None
     exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
     crashes: CrashLoop | None = None
-    ready_after_ns: Any = 0  # this and the next four may be distributions until ``Draws`` draws from them
+    ready_after_ns: Any = 0  # this and the next three may be distributions until ``Draws`` draws from them
     live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
-    listens_after_ns: Any = 0
     start_delay_ns: Any = 0
     stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
-    listens: tuple[Listener, ...] = ()  # if it is empty, the ports are inferred from the spec
     pull_error: str = ""
     stop_exit_code: int | None = None
     writes: tuple[PeriodicWrite, ...] = ()
     tails: tuple[str, ...] = ()  # the paths of files whose lines appear in the container's log
     usage: dict[str, Curve] = field(default_factory=dict)  # by resource: memory and ephemeral-storage in bytes, cpu in millicores
     volumes: dict[str, Curve] = field(default_factory=dict)  # bytes written into emptyDir volumes, by name
+    listens: tuple[Listener, ...] = ()  # if it is empty, the ports are inferred from the spec
+    listens_after_ns: Any = 0  # it too may be a distribution
 
     def copy(self) -> "ContainerBehaviour":
         """A copy that may be modified."""
