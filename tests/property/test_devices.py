@@ -25,5 +25,9 @@ def test_a_claim_over_the_device_limit_fails_before_a_later_claim_for_all_device
     DeviceScene(50814, "counters").run()
 
 
+def test_a_selector_reads_the_full_name_of_an_attribute_that_a_device_has_twice():
+    DeviceScene(710031, "alternatives").run()
+
+
 def test_a_selector_error_in_one_pool_comes_before_a_later_incomplete_pool():
     DeviceScene(50930, "selectors").run()

@@ -49,8 +49,10 @@ class Device(NamedTuple):
         return self.obj.get("allowMultipleAllocations", False)
 
     def qualified(self, field):
-        """Return the attributes or capacities by their full names."""
-        return {name if "/" in name else f"{self.driver}/{name}": value for name, value in self.obj.get(field, {}).items()}
+        """Return the attributes or capacities by their full names. A full name wins over its short one."""
+        values = self.obj.get(field, {})
+        by_short_name = {f"{self.driver}/{name}": value for name, value in values.items() if "/" not in name}
+        return by_short_name | {name: value for name, value in values.items() if "/" in name}
 
     def values(self, domain=GPU):
         """Return the plain values of the attributes in one domain."""

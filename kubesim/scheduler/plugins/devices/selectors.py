@@ -137,7 +137,8 @@ def _cel_value(driver: str, attributes: ReadOnlyObject, capacity: ReadOnlyObject
 
 def _by_domain(values: ReadOnlyObject, driver: str) -> _ByDomain:
     found = _ByDomain()
-    for name, value in values.items():
+    # If a device has a name both with and without its domain, upstream takes either. Here the full name wins, as in a constraint.
+    for name, value in sorted(values.items(), key=lambda item: "/" in item[0]):
         domain, slash, short_name = name.rpartition("/")
         found.setdefault(domain if slash else driver, {})[short_name] = value
     return found
