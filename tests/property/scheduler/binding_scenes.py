@@ -52,6 +52,7 @@ class BindingScene:
         )
         self.devices = DeviceInputs(rng, focus=["shared claim", *rng.sample(["extended", "remote pool", "shared", "counters"], 1)])
         options = WITH_GANGS if "groups" in self.themes else {"kubernetes_version": rng.choice(["1.36", "1.37"])}
+        options = options | {"feature_gates": {**options.get("feature_gates", {}), "DRAListTypeAttributes": True}}
         self.has_taint_rules = options["kubernetes_version"] == "1.37"
         nodes = [node(name, labels={ZONE: ZONES[index % 2]}) for index, name in enumerate(NODE_NAMES)]
         self.cluster = Cluster(nodes, seed=seed, backlog=rng.choice(["screened", "upstream"]), **options)
