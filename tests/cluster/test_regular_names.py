@@ -25,17 +25,16 @@ def ready_nodes(cluster):
     return [name for name, found in conditions.items() if any(each["type"] == "Ready" and each["status"] == "True" for each in found)]
 
 
-@pytest.mark.parametrize("argument", ["selector", "label_selector"])
 @pytest.mark.parametrize(
     "selector", ["app=web", WEB, {"matchLabels": WEB}, {"matchExpressions": [{"key": "app", "operator": "In", "values": ["web"]}]}]
 )
-def test_a_selector_is_text_or_a_dict_under_either_name(argument, selector):
+def test_a_selector_is_text_or_a_dict(selector):
     cluster, watched, listed = Cluster(nodes=1), set(), []
-    cluster.watch("Pod", lambda change: watched.update(names([change.object])), **{argument: selector})
+    cluster.watch("Pod", lambda change: watched.update(names([change.object])), selector=selector)
     cluster.apply(builders.pod("a", labels=WEB), builders.pod("b"))
-    cluster.add_controller("Node", lambda client, namespace, name: listed.extend(names(client.list("Pod", **{argument: selector}))))
+    cluster.add_controller("Node", lambda client, namespace, name: listed.extend(names(client.list("Pod", selector=selector))))
     cluster.run_until_converged()
-    assert names(cluster.list("Pod", **{argument: selector})) == ["a"]
+    assert names(cluster.list("Pod", selector=selector)) == ["a"]
     assert watched == set(listed) == {"a"}
 
 
@@ -45,7 +44,7 @@ def test_a_dict_selects_nodes():
     assert names(node for node in cluster.list("Node") if node["spec"].get("unschedulable")) == ["node-2"]
 
 
-@pytest.mark.parametrize("arguments", [{"selector": {"replicas": 3}}, {"selector": ["a"]}, {"selector": "a", "label_selector": "b"}])
+@pytest.mark.parametrize("arguments", [{"selector": {"replicas": 3}}, {"selector": ["a"]}])
 def test_a_bad_selector_is_refused_by_name(arguments):
     with pytest.raises(TypeError, match="selector"):
         Cluster(nodes=1).list("Pod", **arguments)

@@ -65,7 +65,7 @@ def test_balance_is_one_minus_the_standard_deviation(used, score):
 @pytest.mark.parametrize(("count", "wakes"), [(4, False), (5, False), (6, True)])
 def test_only_a_higher_volume_limit_wakes_a_pod(count, wakes):
     old, new = ({"spec": {"drivers": [{"name": "disks", "allocatable": {"count": each}}]}} for each in (5, count))
-    assert _has_higher_limit(None, old, new) == wakes
+    assert _has_higher_limit(old, new) == wakes
 
 
 def test_a_value_of_which_over_64_keys_are_read_counts_as_a_whole():

@@ -206,7 +206,7 @@ def reason_of(pod: Object, drivers: Collection[str]) -> Reason:
     if phase == "Running" and ready is not None and ready["status"] == "True":
         return _NO_REASON  # the common case
     states = [each.get("state") or {} for each in status.get("containerStatuses") or ()]
-    if "deletionTimestamp" in pod["metadata"] and states and all("terminated" in each for each in states):
+    if states and all("terminated" in each for each in states) and "deletionTimestamp" in pod["metadata"]:
         return Reason("its kubelet to finish terminating it; its containers have exited")
     return Reason(_container_reason(status, phase, ready))
 

@@ -162,9 +162,12 @@ class NodeVolumeLimits(StoragePlugin):
 
     def _hint_for_csi_node(self, pod: PodInfo, old: ReadOnlyObject, new: ReadOnlyObject) -> bool:
         """Queueing hint: the node has a higher limit, or has gained a driver that the Pod requires."""
-        before = limits_of(old)
-        has_higher_limit = any(count > before.get(driver, 0) for driver, count in limits_of(new).items())
-        return has_higher_limit or not (_drivers_of(new) - _drivers_of(old)).isdisjoint(self.required_drivers(pod))
+        return _has_higher_limit(old, new) or not (_drivers_of(new) - _drivers_of(old)).isdisjoint(self.required_drivers(pod))
+
+
+def _has_higher_limit(old: ReadOnlyObject, new: ReadOnlyObject) -> bool:
+    before = limits_of(old)
+    return any(count > before.get(driver, 0) for driver, count in limits_of(new).items())
 
 
 def _drivers_of(csi_node: ReadOnlyObject) -> set[str]:
