@@ -83,7 +83,9 @@ class Rounds:
 
     def deletions(self, pods: list[Object]) -> list[Action]:
         """Give the PVCs of the condemned Pods their owners, and then delete some Pods."""
-        actions = [request for pod in self.inconsistent_condemned for request in ownership_updates(self.stateful_set, pod, self.view)]
+        actions: list[Action] = []
+        for pod in self.inconsistent_condemned:
+            actions += ownership_updates(self.stateful_set, pod, self.view)
         if pods:
             actions.append(RequestBatch([delete_pod_request(pod) for pod in pods], on_response=self.after_pod_request))
         return actions
