@@ -21,14 +21,14 @@ from kubesim.etcd.wire.json_text import JsonError, from_json, parse_json_stream,
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.etcd.errors import HTTP_STATUS, code_and_message
 
-NOT_FOUND = b'{"code":5,"message":"Not Found"}'
-NOT_ALLOWED = b'{"code":12,"message":"Method Not Allowed"}'
+NOT_FOUND = b'{"code":5,"message":"Not Found","details":[]}'
+NOT_ALLOWED = b'{"code":12,"message":"Method Not Allowed","details":[]}'
 
 
 def error_body(error: Exception) -> tuple[int, bytes]:
     """Return the HTTP status and the body for an error."""
     code, message = code_and_message(error)
-    return HTTP_STATUS.get(code, 500), orjson.dumps({"code": code, "message": message})
+    return HTTP_STATUS.get(code, 500), orjson.dumps({"code": code, "message": message, "details": []})
 
 
 def call_metadata(headers: dict[str, str]) -> Call:

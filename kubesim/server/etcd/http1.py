@@ -81,7 +81,7 @@ class Http1:
         except h11.RemoteProtocolError as error:
             if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
                 # The gateway's error format; 3 is gRPC's INVALID_ARGUMENT.
-                self._respond(error.error_status_hint, orjson.dumps({"code": 3, "message": str(error)}))
+                self._respond(error.error_status_hint, orjson.dumps({"code": 3, "message": str(error), "details": []}))
             self._close()
 
     def lost(self) -> None:

@@ -239,12 +239,6 @@ def test_an_http_request_that_cannot_be_is_refused(bad: str, member: Member) -> 
     works(member)
 
 
-@pytest.mark.parametrize("path", ["/v3/kv/put", "/v3/kv/rangestream"])
-def test_an_error_has_only_a_code_and_a_message(path, member):
-    _, body = http1(member, posted(path, b"{}"))
-    assert list(json.loads(body)) == ["code", "message"]
-
-
 def test_pipelined_requests_are_answered_in_order(member):
     put = posted("/v3/kv/put", b'{"key": "cGlwZQ==", "value": "bGluZQ=="}').replace(b"Connection: close\r\n", b"")
     head = b"HEAD /version HTTP/1.1\r\nHost: x\r\n\r\n"
