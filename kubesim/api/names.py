@@ -37,7 +37,6 @@ _is_port_charset = re.compile(r"[-a-z0-9]+\Z").match
 _is_header_name = re.compile(r"[-A-Za-z0-9]+\Z").match
 _is_percent = re.compile(_PERCENT + r"\Z").match
 is_plain_ipv4 = re.compile(rf"{_OCTET}\.{_OCTET}\.{_OCTET}\.{_OCTET}").fullmatch  # dotted decimal, without leading zeros
-_is_node_network = re.compile(rf"{_OCTET}\.{_OCTET}\.{_OCTET}\.0/24").fullmatch  # each Node has one, and ``ipaddress`` is slow
 _sub_leading_zeros = re.compile(r"(?<![0-9])0+(?=[0-9])").sub
 _has_letter = re.compile("[a-z]").search
 _is_relaxed_env_name = re.compile(r"[ -<>-~]+\Z").match
@@ -303,7 +302,8 @@ def network_of(cidr: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
 
 def check_cidr(text: str) -> list[str]:
     """A network such as 10.0.0.0/24."""
-    problem = "" if _is_node_network(text) else _cidr_problem(text)
+    is_node_network = text.endswith(".0/24") and is_plain_ipv4(text.removesuffix("/24"))  # each Node has one, and ``ipaddress`` is slow
+    problem = "" if is_node_network else _cidr_problem(text)
     return [problem] if problem else []
 
 

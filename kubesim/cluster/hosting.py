@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim._base.extras import advice, package_of
 from kubesim._lazy import preload
@@ -11,7 +11,6 @@ from kubesim.api.plain import from_numpy
 from kubesim.api.problems import Problem
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.objects import ObjectsMixin
-from kubesim.cluster.programs.reconciler import Mapper, Reconciler
 from kubesim.cluster.programs.spawned import ClusterProcess
 from kubesim.cluster.waiting.catch_up import CatchUp
 from kubesim.hosting.contract import OperatorError, Program
@@ -21,6 +20,9 @@ from kubesim.kernel.time import HOUR
 from kubesim.kubelet.exec_rules import ExecResult, ExecRule, Respond, command_prefix, responder
 from kubesim.types import Object
 from kubesim.workload.sources import load, missing_namespaces
+
+if TYPE_CHECKING:
+    from kubesim.cluster.programs.reconciler import Mapper
 
 
 class UserCodeMixin(ObjectsMixin):
@@ -74,7 +76,7 @@ class UserCodeMixin(ObjectsMixin):
         reconcile: Callable[..., Any],
         owns: Sequence[str] = (),
         *,
-        watches: Mapping[str, Mapper] | None = None,
+        watches: "Mapping[str, Mapper] | None" = None,
         name: str | None = None,
     ) -> Program:
         """Call ``reconcile(client, namespace, name)`` whenever an object of ``kind`` changes, as controller-runtime does.
@@ -93,6 +95,8 @@ class UserCodeMixin(ObjectsMixin):
             ValueError: A kind is unknown, or the name is taken.
             TypeError: ``reconcile`` does not take these three arguments.
         """
+        from kubesim.cluster.programs.reconciler import Reconciler
+
         controller = Reconciler(self.supervisor, name, kind, reconcile, owns, watches or {})
         self.supervisor.add(controller)
         self._catch_up.note_write()  # it has seen none of the writes so far

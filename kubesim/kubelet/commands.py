@@ -11,7 +11,7 @@ from typing import NamedTuple, NoReturn
 
 from kubesim.kubelet.container_config import expand
 from kubesim.kubelet.shell.interpreter import BUILT_INS, SHELLS, Shell, program_name
-from kubesim.kubelet.shell.programs import FOR_EVER_NS, NOT_FOUND, PROGRAMS, CommandResult, Files, failure
+from kubesim.kubelet.shell.programs import FOR_EVER_NS, NOT_FOUND, PROGRAMS, CommandResult, CommandRun, Files, failure
 from kubesim.types import Object
 
 WORK_BYTES_MAX = 4 << 20  # of variables and output together, since a short script can double them again and again
@@ -35,24 +35,6 @@ class CommandExit(NamedTuple):
 
     after_ns: int
     code: int
-
-
-class CommandRun(NamedTuple):
-    """What a command does. Its times count from its start.
-
-    Attributes:
-        after_ns: When it exits, or how far it was followed.
-        code: Its exit code; None if it was not followed to its end.
-        guessed_word: The word at which it was not followed further, unless that is only the start of the image's own program.
-        output: The time and the bytes of each thing that it prints.
-        depends_on_pod: Whether it has looked at anything that can differ between the Pods of a template.
-    """
-
-    after_ns: int
-    code: int | None
-    guessed_word: str = ""
-    output: Sequence[tuple[int, bytes]] = ()
-    depends_on_pod: bool = False
 
 
 class _Stop(Exception):

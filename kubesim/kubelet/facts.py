@@ -16,9 +16,9 @@ from kubesim.api.memo import evict_if_full
 from kubesim.api.resizes import ResourcesByName, resources_by_name
 from kubesim.api.resources import pod_requests, qos_class, quantities_of
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.commands import CommandRun, run_without_pod
 from kubesim.kubelet.container_config import config_error
 from kubesim.kubelet.image_names import image_reference_error
+from kubesim.kubelet.shell.programs import CommandRun
 from kubesim.types import Object
 
 INIT, SIDECAR, APP, EPHEMERAL = 0, 1, 2, 3  # the kinds of containers; APP is a regular container
@@ -46,7 +46,11 @@ class Command(NamedTuple):
 
 
 def _command(words: Sequence[str], container: Object, is_main: bool) -> Command | None:
-    run = run_without_pod(words, container, is_main) if words else None
+    if not words:
+        return None
+    from kubesim.kubelet.commands import run_without_pod  # a replay needs no shell
+
+    run = run_without_pod(words, container, is_main)
     return None if run is None else Command(words, run)
 
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from kubesim.kubelet.backoff import Backoff
-from kubesim.kubelet.commands import CommandRun
 from kubesim.kubelet.facts import ParsedContainerSpec, ParsedPodSpec, ParsedProbe
+from kubesim.kubelet.shell.programs import CommandRun
 from kubesim.types import Object
 
 NEVER_NS = 2**62  # later than every time a simulation reaches

@@ -26,7 +26,6 @@ from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.score_function import Score
 from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_changes
-from kubesim.scheduler.loop.deferred_resizes import DeferredResizes
 from kubesim.scheduler.loop.eviction import PreemptionLog
 from kubesim.scheduler.loop.extender_retries import forget_deleted_pod, retry_after_node_update, retry_after_pod_update
 from kubesim.scheduler.loop.metrics_feed import MetricsChange, MetricsFeed, MetricsSource
@@ -37,6 +36,7 @@ from kubesim.scheduler.state.resource_claims import store_update
 from kubesim.types import Object
 
 if TYPE_CHECKING:
+    from kubesim.scheduler.loop.deferred_resizes import DeferredResizes
     from kubesim.scheduler.loop.kept_decisions import KeptDecisions
 
 # The resources other than nodes and Pods that plugins read: the apiserver's name -> the short name that the engine uses.
@@ -78,7 +78,7 @@ class Scheduler(SchedulingLoop):
     """
 
     decisions: "KeptDecisions | None" = None
-    _resizes: DeferredResizes | None = None
+    _resizes: "DeferredResizes | None" = None
 
     def __init__(
         self,
@@ -159,6 +159,8 @@ class Scheduler(SchedulingLoop):
             self._pods.add_handler(partial(retry_after_pod_update, self))
             self._pods.add_handler(partial(forget_deleted_pod, self))
         if self.config.release.has("InPlacePodVerticalScalingSchedulerPreemption"):
+            from kubesim.scheduler.loop.deferred_resizes import DeferredResizes
+
             self._resizes = DeferredResizes(self, self._api_publisher)
             self._pods.add_handler(self._resizes.on_pod)
             self._factory.informer("nodes").add_handler(self._resizes.on_node)

@@ -12,7 +12,7 @@ from kubesim.api.meta import with_field
 from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME
 from kubesim.studies.fault_source import FaultSource, Scenario
 from kubesim.types import Object
-from kubesim.workload import generators, sources
+from kubesim.workload import generators
 from kubesim.workload.manifests import Item, Manifest
 
 if TYPE_CHECKING:  # a trace replay that runs only the scheduler must not pay for importing the cluster
@@ -94,6 +94,7 @@ class ClusterContents:
         """
         if self.manifest is not None:
             from kubesim.cluster.install.installing import install
+            from kubesim.workload import sources
 
             find_missing = sources.missing_namespaces if self.create_namespaces else sources.missing_release_namespaces
             namespaces = [Item(self.manifest.source, each) for each in find_missing(self.manifest, cluster.objects("namespaces"))]

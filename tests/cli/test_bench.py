@@ -137,7 +137,7 @@ def test_a_scheduler_configuration_gives_a_plugin_its_arguments(tmp_path, monkey
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("api_version", "advice"), [("v1beta1", "use --kubernetes-version 1.37"), ("v9", "no --kubernetes-version has it")]
+    ("api_version", "advice"), [("v1beta1", "use --kubernetes-version 1.37 or 1.38"), ("v9", "no --kubernetes-version has it")]
 )
 def test_an_api_of_another_version_names_the_option(api_version, advice, tmp_path, capsys) -> None:
     (tmp_path / "object.yaml").write_text(f"apiVersion: scheduling.k8s.io/{api_version}\nkind: Workload")

@@ -7,7 +7,7 @@ no real I/O.
 import io
 import posixpath
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import PurePosixPath
 from typing import NamedTuple, Protocol
@@ -24,6 +24,24 @@ _SECONDS = re.compile(r"\d+(\.\d+)?[smhd]?", re.ASCII)
 _DATE_LAYOUTS = {"": "%a %b %e %T UTC %Y", "-Iseconds": "%FT%T+00:00"}
 _OPTION_LETTERS = {"errexit": "e", "nounset": "u"}
 _ESCAPES = {"n": "\n", "t": "\t", "\\": "\\"}  # of ``echo -e``
+
+
+class CommandRun(NamedTuple):
+    """What a command does. Its times count from its start.
+
+    Attributes:
+        after_ns: When it exits, or how far it was followed.
+        code: Its exit code; None if it was not followed to its end.
+        guessed_word: The word at which it was not followed further, unless that is only the start of the image's own program.
+        output: The time and the bytes of each thing that it prints.
+        depends_on_pod: Whether it has looked at anything that can differ between the Pods of a template.
+    """
+
+    after_ns: int
+    code: int | None
+    guessed_word: str = ""
+    output: Sequence[tuple[int, bytes]] = ()
+    depends_on_pod: bool = False
 
 
 class CommandResult(NamedTuple):

@@ -6,11 +6,12 @@ A command runs once, when it starts, and sees the files as they are then. Its wr
 from kubesim.api.meta import PLACEHOLDER_ANNOTATION, annotations_of
 from kubesim.api.problems import SCRIPT_NOT_FOLLOWED, Problem
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
-from kubesim.kubelet.commands import UNKNOWN, CommandRun, Follower
+from kubesim.kubelet.commands import UNKNOWN, Follower
 from kubesim.kubelet.facts import INIT, Command
 from kubesim.kubelet.pod_state import REPROBE, RUNNING, Container
 from kubesim.kubelet.shell.environment import FileKey
 from kubesim.kubelet.shell.files import ContainerFiles
+from kubesim.kubelet.shell.programs import CommandRun
 from kubesim.kubelet.worker import output
 from kubesim.kubelet.worker.context import PodContext
 
