@@ -42,7 +42,7 @@ class Release:
     def has(self, name: str) -> bool:
         """Return whether a feature gate, or another named behaviour, is on. Raises KeyError for an unknown name."""
         default = gates.is_on_by_default(name, (self.minor, self.patch))
-        return default if name in gates.UNGATED else dict(self.gates).get(name, default)
+        return default if not self.gates or name in gates.UNGATED else dict(self.gates).get(name, default)
 
     def allows(self, name: str) -> bool:
         """Like ``has``, for a gate that lets the apiserver accept more. An inferred version accepts what the default one does."""

@@ -9,8 +9,8 @@ from kubesim.api.meta import is_terminating, name_of, namespace_of, uid_of
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.draining import is_daemon_or_mirror
-from kubesim.faults.contract import CONTROL_PLANE, Eviction, Provider, Undo
-from kubesim.faults.effects import ActiveEffects
+from kubesim.faults.contract import Eviction, Provider, Undo
+from kubesim.faults.effects import CONTROL_PLANE, ActiveEffects
 from kubesim.faults.hosts import Host
 from kubesim.faults.injector import Injector
 from kubesim.faults.node_states import NodeStates

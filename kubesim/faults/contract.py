@@ -27,7 +27,6 @@ Parameters = Mapping[str, Any]
 Begin = Callable[["Target", Parameters, Stream], Undo | None]
 Eviction = Callable[[], bool]  # tries to evict one Pod, and returns False if that must be tried again
 SEED_MAX = 2**64 - 1
-CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 
 
 class Provider(Protocol):

@@ -11,13 +11,12 @@ from typing import NamedTuple, NoReturn
 
 from kubesim.kubelet.container_config import expand
 from kubesim.kubelet.shell.interpreter import BUILT_INS, SHELLS, Shell, program_name
-from kubesim.kubelet.shell.programs import FOR_EVER_NS, NOT_FOUND, PROGRAMS, CommandResult, CommandRun, Files, failure
+from kubesim.kubelet.shell.programs import FOR_EVER_NS, NOT_FOUND, PROGRAMS, UNKNOWN, CommandResult, CommandRun, Files, failure
 from kubesim.types import Object
 
 WORK_BYTES_MAX = 4 << 20  # of variables and output together, since a short script can double them again and again
 PROGRAM_WORK_BYTES = 1024  # what starting a program counts towards that
 NOT_EXECUTABLE = 126  # an exit status
-UNKNOWN = "\uffff"  # stands for text that comes from the image
 PASSING_TEXT_ON = frozenset((":", "date", "echo", "export", "true"))  # these succeed whatever their arguments are
 NETWORK_TOOLS = frozenset(("curl", "dig", "nc", "nslookup", "ping", "wget"))
 # Ordinary steps of a script, which the shell lacks.

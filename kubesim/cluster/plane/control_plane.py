@@ -16,7 +16,7 @@ from kubesim.client.contract import Link
 from kubesim.cluster.plane.api_client import ApiClient
 from kubesim.cluster.plane.usage import KubeletUsage
 from kubesim.controllers.manager.runner import ControllerManager
-from kubesim.faults.contract import Undo
+from kubesim.faults.effects import Undo
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Scheduler

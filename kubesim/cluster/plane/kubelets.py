@@ -22,9 +22,9 @@ def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets
     has_bundles = config.release.has("ClusterTrustBundle") and config.snapshot is None
     plugins: dict[str, VolumePlugin] = {**csi.plugins, "projected": TrustBundlePlugin(factory if has_bundles else None)}
     settings = config.kubelet or KubeletConfig()
-    settings = replace(settings, model=config.model or settings.model, volume_plugins={**plugins, **settings.volume_plugins})
-    if settings.version == KubeletConfig().version:
-        settings = replace(settings, version=config.release.git_version)
+    version = config.release.git_version if settings.version == KubeletConfig.version else settings.version
+    plugins |= settings.volume_plugins
+    settings = replace(settings, model=config.model or settings.model, volume_plugins=plugins, version=version)
     kubelets = Kubelets(kernel, link, settings, factory)
     kubelets.reachability_listeners.append(csi.on_reachability)
     kubelets.existing_images = config.images or ()

@@ -17,7 +17,7 @@ from kubesim.cluster.programs.handler_calls import HandlerCalls
 from kubesim.cluster.programs.progress import Progress
 from kubesim.cluster.programs.repeated_requests import RepeatedRequests
 from kubesim.drive.session import check_intact
-from kubesim.faults.contract import CONTROL_PLANE, Undo
+from kubesim.faults.effects import CONTROL_PLANE, Undo
 from kubesim.faults.interceptor import Faults, RequestInfo
 from kubesim.hosting.contract import Program, Simulation, numbered_name
 from kubesim.kernel.time import SECOND

@@ -10,7 +10,6 @@ from functools import partial
 
 from kubesim.api.problems import Problem
 from kubesim.faults.contract import (
-    CONTROL_PLANE,
     Kind,
     Parameter,
     Parameters,
@@ -22,7 +21,7 @@ from kubesim.faults.contract import (
     node,
     number,
 )
-from kubesim.faults.effects import combine_undos
+from kubesim.faults.effects import CONTROL_PLANE, combine_undos
 from kubesim.faults.kinds.hosts import HOST, LATENCY
 from kubesim.faults.node_sets import existing_agents
 from kubesim.kernel.rng import Stream

@@ -12,7 +12,6 @@ from kubesim.api.names import check_dns_subdomain
 from kubesim.api.reading.checker import choices, whole
 from kubesim.faults import api
 from kubesim.faults.contract import (
-    CONTROL_PLANE,
     Kind,
     Parameter,
     Parameters,
@@ -23,6 +22,7 @@ from kubesim.faults.contract import (
     duration,
     ignoring_target,
 )
+from kubesim.faults.effects import CONTROL_PLANE
 from kubesim.kernel.rng import Stream
 
 # A parameter is parsed by a function of (value, target). ``ignoring_target`` adapts a function that takes only the value.

@@ -16,6 +16,7 @@ from kubesim.api.go.go_regexp import BadPattern, compile_pattern
 from kubesim.kernel.time import DAY, DURATION_NS_MAX, SECOND, parse_duration
 from kubesim.types import Object
 
+UNKNOWN = "\uffff"  # stands for text that comes from the image
 FAILED, USAGE_ERROR, NOT_FOUND = 1, 2, 127  # exit statuses; USAGE_ERROR is for invalid arguments or syntax
 DEFAULT_LINE_COUNT = 10  # for head and tail
 FOR_EVER_NS = 3650 * DAY  # a run time of at least this long is treated as infinite

@@ -3,17 +3,21 @@
 A command runs once, when it starts, and sees the files as they are then. Its writes take effect at their times.
 """
 
+from typing import TYPE_CHECKING
+
 from kubesim.api.meta import PLACEHOLDER_ANNOTATION, annotations_of
 from kubesim.api.problems import SCRIPT_NOT_FOLLOWED, Problem
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
-from kubesim.kubelet.commands import UNKNOWN, Follower
 from kubesim.kubelet.facts import INIT, Command
 from kubesim.kubelet.pod_state import REPROBE, RUNNING, Container
 from kubesim.kubelet.shell.environment import FileKey
 from kubesim.kubelet.shell.files import ContainerFiles
-from kubesim.kubelet.shell.programs import CommandRun
+from kubesim.kubelet.shell.programs import UNKNOWN, CommandRun
 from kubesim.kubelet.worker import output
 from kubesim.kubelet.worker.context import PodContext
+
+if TYPE_CHECKING:
+    from kubesim.kubelet.commands import Follower
 
 DECIDING_SETTINGS = frozenset(("crash-loop", "exit-code", "run-for"))  # with one of these, the user has said how a container ends
 
@@ -21,7 +25,7 @@ DECIDING_SETTINGS = frozenset(("crash-loop", "exit-code", "run-for"))  # with on
 class _ScriptFiles(ContainerFiles):
     """A container's files for a script, which runs ahead of the cluster's clock. ``writes`` has the time, key and data of each write."""
 
-    shell: Follower
+    shell: "Follower"
     writes: list[tuple[int, FileKey, bytes | None]]
 
     def _put(self, key: FileKey, data: bytes | None) -> bool:
@@ -65,6 +69,8 @@ def _uses_stand_ins(worker: PodContext, container: Container) -> bool:
 def _run_in_pod(worker: PodContext, container: Container, command: Command) -> CommandRun:
     kubelets, spec = worker.node.kubelets, container.parsed.spec
     now_ns = kubelets.kernel.now_ns
+    from kubesim.kubelet.commands import Follower  # most Pods run no script
+
     is_main = command is container.parsed.command
     variables = output.variables_of(worker, spec, output.latest_run(worker, container))
     pod = output.with_addresses(worker, worker.pod)

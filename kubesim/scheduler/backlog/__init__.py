@@ -38,7 +38,7 @@ These Pods are always retried as upstream retries them:
 - All Pods of a profile with a custom PostFilter, or of a scheduler whose cycles take time (``SchedulerConfig.cycle_ns``).
 """
 
-from kubesim.scheduler.backlog.gangs import PendingGang
+from kubesim.scheduler.backlog.classes import PendingGang
 from kubesim.scheduler.backlog.screen import REPORTED_PODS_MAX, BacklogScreen
 
 __all__ = ["REPORTED_PODS_MAX", "BacklogScreen", "PendingGang"]

@@ -11,6 +11,7 @@ those in ``_N`` one per row.
 
 from collections.abc import Hashable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 
@@ -30,6 +31,13 @@ from kubesim.types import Object
 IDLE_CLASSES_MAX = 16  # a class without Pods is kept for reuse only while there are at most this many classes
 NEEDS_MAX = 64
 PODS = "pods"
+
+
+class PendingGang(NamedTuple):
+    """The members that were tried, in order, and how many of them need a node."""
+
+    members: list[PodInfo]
+    required_count: int
 
 
 @dataclass(slots=True, eq=False)

@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 from kubesim._core.scheduler.backlog import GANGS, NO_SLOT, Backlog
 from kubesim._core.scheduler.gang_room import UNLIMITED, Refusals, Role, WaitingGang
 from kubesim.api.segments import topology_of
-from kubesim.scheduler.backlog.classes import PodClass, PodClasses
+from kubesim.scheduler.backlog.classes import PendingGang, PodClass, PodClasses
 from kubesim.scheduler.backlog.device_needs import device_needs
 from kubesim.scheduler.backlog.gang_relations import GangRelations
 from kubesim.scheduler.backlog.needs import Needs, ObjectKey
@@ -27,13 +27,6 @@ from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, VOLU
 from kubesim.scheduler.state import DEVICES, STORAGE, Objects, PodInfo
 
 VOLUME_CLAIMS = "persistentvolumeclaims"
-
-
-class PendingGang(NamedTuple):
-    """The members that were tried, in order, and how many of them need a node."""
-
-    members: list[PodInfo]
-    required_count: int
 
 
 class Traits(NamedTuple):

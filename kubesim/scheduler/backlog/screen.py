@@ -19,11 +19,11 @@ SPREAD (topology spread) and POD_TERMS (Pod affinity).
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
 from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, WHOLE_GANG, Backlog
-from kubesim.scheduler.backlog.classes import PodClass, PodClasses
+from kubesim.scheduler.backlog.classes import PendingGang, PodClass, PodClasses
 from kubesim.scheduler.backlog.device_needs import device_needs
-from kubesim.scheduler.backlog.gangs import GangScreen, PendingGang
 from kubesim.scheduler.backlog.needs import Needs
 from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.backlog.volume_needs import PREEMPTS_NONE, volume_needs
@@ -39,6 +39,9 @@ from kubesim.scheduler.runtime.profile_filters import PORTS, VOLUME_FILTERS, Pro
 from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, STORAGE, STORAGE_RESOURCES, Ints, PodInfo
 from kubesim.scheduler.state.resource_claims import allocation_of, consumers_of
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.backlog.gangs import GangScreen
 
 # While at most this many Pods wait, all are retried after a node changes. This keeps their "0/N nodes are available" messages correct.
 REPORTED_PODS_MAX = 100
@@ -71,7 +74,9 @@ class BacklogScreen:
         return {name: ProfileFilters(framework, self._placers[name].compiled) for name, framework in self._frameworks.items()}
 
     @cached_property
-    def _gangs(self) -> GangScreen:
+    def _gangs(self) -> "GangScreen":
+        from kubesim.scheduler.backlog.gangs import GangScreen
+
         return GangScreen(self._handle, self.backlog, self._classes, self._watches)
 
     def _observe(self) -> None:

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.programs.progress import LEASES
-from kubesim.faults.contract import CONTROL_PLANE
+from kubesim.faults.effects import CONTROL_PLANE
 from kubesim.faults.hosts import Host
 from kubesim.testing.generate.fault_kinds import DEFAULT_KINDS, LONG_SECONDS_MAX, ROWS, Names, Targets
 from kubesim.testing.generate.objects import any_of

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from kubesim import Cluster
 from kubesim.faults import api
-from kubesim.faults.contract import CONTROL_PLANE
+from kubesim.faults.effects import CONTROL_PLANE
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import builders, invariants
 from tests.resync import resync_cluster
