@@ -300,10 +300,14 @@ def network_of(cidr: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
     return ipaddress.ip_network(cidr)
 
 
+def _is_node_network(text: str) -> bool:
+    """Each Node has such a network, and ``ipaddress`` is slow."""
+    return text.endswith(".0/24") and is_plain_ipv4(text.removesuffix("/24")) is not None
+
+
 def check_cidr(text: str) -> list[str]:
     """A network such as 10.0.0.0/24."""
-    is_node_network = text.endswith(".0/24") and is_plain_ipv4(text.removesuffix("/24"))  # each Node has one, and ``ipaddress`` is slow
-    problem = "" if is_node_network else _cidr_problem(text)
+    problem = "" if _is_node_network(text) else _cidr_problem(text)
     return [problem] if problem else []
 
 
