@@ -2,6 +2,7 @@
 
 import pytest
 
+from kubesim.scheduler.plugins.devices import selectors
 from tests.property import test_bindings, test_devices, test_volumes
 from tests.property.controllers.test_planted_bugs import plant
 from tests.samples import first_examples, share_of
@@ -18,7 +19,7 @@ BUGS = {
         DEVICES, "counters", "plugins.devices.layouts:Layouts._shape_of", "fields, counters,", "fields,",
     ),
     "layouts that differ in a constrained value are one": (
-        DEVICES, "constraints", "plugins.devices.layouts:Layouts.of", "numbers.setdefault(value, len(numbers))", "value == NO_VALUE",
+        DEVICES, "constraints", "plugins.devices.layouts:Layouts.of", "numbers.setdefault(value, len(numbers))", "0",
     ),
     "a selector reads no qualified name": (
         DEVICES, "selectors", "plugins.devices.selectors:_keys_in", '(name, f"{domain}/{name}")', "(name,)",
@@ -85,6 +86,14 @@ BUGS = {
         BINDINGS, "devices", "plugins.devices.writes:_write", "if is_reserved_for(claim, pod.uid):", "if consumers_of(claim):",
     ),
 }  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def _own_selectors():
+    """A compiled selector outlives its engine, and would keep a planted bug from this test or pass it on to others."""
+    selectors._compiled.cache_clear()
+    yield
+    selectors._compiled.cache_clear()
 
 
 @pytest.mark.parametrize("bug", BUGS)

@@ -54,11 +54,15 @@ class DeviceInputs(FieldDraws):
 
     # ---- devices -------------------------------------------------------------------------------------------------------------
 
+    def has_lists(self):
+        """Only their own themes draw lists, which would thin out the other themes' constraints. Any other field may join them there."""
+        return "lists" in self.chances and self.has("lists")
+
     def device(self):
         """Return a device without its name and place."""
         rng = self.rng
         attributes = {name: rng.choice(values) for name, values in ATTRIBUTES.items() if not self.has("no attribute", 3)}
-        if self.has("lists"):
+        if self.has_lists():
             attributes[ROOT] = rng.choice(LISTS)
         if self.has("qualified name"):
             attributes = {name if "/" in name else f"{GPU}/{name}": value for name, value in attributes.items()}
@@ -227,7 +231,7 @@ class DeviceInputs(FieldDraws):
             return present({"requests": rng.sample(names, min(len(names), rng.choice([0, 1, 2, 2])))})
 
         kinds = [kind for kind in ("matchAttribute", "distinctAttribute", "matchAttribute") if self.has(kind, 1.5)]
-        constraints = [{kind: ROOT if self.has("lists") else rng.choice(CONSTRAINED)} | scope() for kind in kinds]
+        constraints = [{kind: ROOT if self.has_lists() else rng.choice(CONSTRAINED)} | scope() for kind in kinds]
         return present({"constraints": constraints, "config": self.has("config") and self.one_or_two(lambda: self.config() | scope())})
 
     def containers(self):
