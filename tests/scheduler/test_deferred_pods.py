@@ -61,6 +61,18 @@ def test_jobs_that_are_refused_on_the_only_free_node_wait_for_another(queue):
         assert None not in waits([JOB] * 10, RefusesFirstNode, seed, queue=queue)
 
 
+def test_pods_that_are_refused_for_ever_wake_each_other_only_once():
+    class Counts(RefusesFirstNode):
+        count = 0
+
+        def reserve(self, pod, row):
+            Counts.count += 1
+            return super().reserve(pod, row)
+
+    kubesim.replay([JOB] * 3, 1, scheduler_plugins=[Counts], until="2h")
+    assert Counts.count < 1000  # one burst of about 500, and then three for each flush of the queue
+
+
 @pytest.mark.parametrize("mode", ["direct", "cluster"])
 @pytest.mark.parametrize("plugin", [permit(REFUSAL, 2), permit(Wait(10 * SECOND), 5)], ids=["rejects", "waits"])
 def test_a_time_limit_does_not_change_when_permit_lets_a_job_start(plugin, mode):
