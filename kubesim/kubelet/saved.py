@@ -5,16 +5,27 @@ list has its restart count, the time of its exit or None, its exit code, and the
 settings that decided the exit. They show after loading whether a setting has been edited since.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import replace
+from hashlib import blake2b
 
-from kubesim.kubelet.models.contract import ContainerBehaviour
+from kubesim.kubelet.models.contract import ContainerBehaviour, Model
+from kubesim.kubelet.models.default import DefaultModel
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.pod_state import NEVER_NS, NO_EXIT, Container, Exit
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.types import Object
 
 EXIT_FIELDS = ("run_for_ns", "exit_codes", "crashes")
+
+
+def model_hash(model: Model) -> str:
+    """Return a hash of a model's class and attributes. The saved exits hold only for a model with the same hash."""
+    # The default model's other attributes decide no exit, and its seed is the cluster's.
+    attributes = model.latencies if type(model) is DefaultModel else getattr(model, "__dict__", model)
+    without_addresses = re.sub(r" at 0x\w+", "", f"{type(model).__qualname__} {attributes!r}")
+    return blake2b(without_addresses.encode(), digest_size=8).hexdigest()
 
 
 def save_draws(agents: Iterable[NodeAgent]) -> Object:

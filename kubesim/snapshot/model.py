@@ -57,7 +57,7 @@ class Snapshot:
         faults: In a saved cluster, the faults that go on, in the form of ``faults/saved.py``.
         control_plane: In a saved cluster with several control plane hosts, the options that describe them.
         draws: In a saved cluster, what lets its Pods' random values go on: the ``counts`` of the kernel's ``Series``, the XOR of that
-            one's seed and the cluster's (``seed_offset``), and ``pods`` in the form of ``kubelet/saved.py``. Older files lack it.
+            one's seed and the cluster's (``seed_offset``), and ``pods`` and ``model`` from ``kubelet/saved.py``. Older files lack it.
         service_cidr: The range of Service addresses.
         revision: The store's revision in a saved cluster; 0 for a dump, whose objects are renumbered.
         options: A saved cluster's ``ClusterConfig`` fields.

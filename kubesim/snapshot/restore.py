@@ -7,11 +7,12 @@ in ``Snapshot.held``. Such an object keeps its dumped state until a later change
 
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
+from zlib import crc32
 
 from kubesim._core.store.records import KeyValue, record_of
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.meta import name_of, uid_of, with_metadata
+from kubesim.api.meta import controller_of, key_of, name_of, uid_of, with_metadata
 from kubesim.api.reading.documents import value_at
 from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS
 from kubesim.apiserver.frozen import freeze
@@ -74,7 +75,21 @@ def restored_kernel(snapshot: Snapshot, seed: int, start_ns: int, shuffle_ties: 
     if snapshot.draws:
         kernel.series.seed = seed ^ snapshot.draws["seed_offset"]
         kernel.series.counts.update(snapshot.draws["counts"])
+    elif not snapshot.revision:
+        kernel.series.counts.update(snapshot.derived(_counts_of_named_pods))
     return kernel
+
+
+def _counts_of_named_pods(dump: Snapshot) -> dict[str, int]:
+    """Let the series of each Pod with a fixed name go on at a number that comes from its uid.
+
+    The dump may be of a simulation that began with a dump too. Counting from 0 would then repeat the uids of the Pod's predecessors.
+    """
+    return {
+        key_of(pod): crc32(uid_of(pod).encode())
+        for pod in dump.all("pods")
+        if "generateName" not in pod["metadata"] or (controller_of(pod) or {}).get("kind") == "StatefulSet"
+    }
 
 
 def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bool, now_ns: int) -> None:

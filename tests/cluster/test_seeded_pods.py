@@ -6,7 +6,7 @@ import pytest
 
 from kubesim import ApiError, Cluster
 from kubesim.apiserver.requests import create
-from kubesim.kubelet.models.default import DefaultModel
+from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.snapshot import SnapshotError
 from kubesim.testing import builders
 
@@ -199,6 +199,16 @@ def test_a_dump_of_a_restored_dump_repeats_no_uid():
     assert len(uids) == 6
 
 
+def test_a_pod_of_one_name_gets_a_new_uid_in_each_of_several_dumps():
+    cluster, uids = Cluster(nodes=1).run_until_converged(), set()
+    for _ in range(5):
+        uids.add(create_pod(cluster, name="web")["uid"])
+        cluster = Cluster.from_snapshot(dump_of(cluster))
+        cluster.delete("Pod", "web")
+        cluster.run_until_converged()
+    assert len(uids) == 5
+
+
 def test_a_dump_of_a_restored_dump_skips_the_generated_names_that_it_has():
     cluster = Cluster(nodes=1).run_until_converged()
     for _ in range(2):
@@ -237,6 +247,27 @@ def test_a_loaded_container_ends_as_the_original_does(options, settings, saved_a
     loaded = Cluster.load(tmp_path / "second.json", **code)
     assert len(names) > 3
     assert ends(loaded.run_for("12h"), names) == ends(cluster.run_for("12h"), names)
+
+
+class FixedRunTime(DefaultModel):
+    def __init__(self, minutes):
+        super().__init__()
+        self.minutes = minutes
+
+    def run(self, stream, behaviour, container, restarts, stays):
+        return self.minutes * MINUTE, 0
+
+
+@pytest.mark.parametrize(
+    "model",
+    [FixedRunTime(90), DefaultModel(latencies=Latencies(work_run_ns=(80 * MINUTE, 90 * MINUTE)))],
+    ids=["attribute", "class"],
+)
+def test_another_model_decides_the_exits_of_loaded_containers(model, tmp_path):
+    with_job(2, {"model": FixedRunTime(10)}).run_for("1m").save(tmp_path / "saved.json")
+    loaded = Cluster.load(tmp_path / "saved.json", model=model)
+    assert len(running(loaded.run_for("1h"))) == 2
+    assert not running(loaded.run_for("1h"))
 
 
 def test_the_values_of_a_behavior_go_on_under_another_seed(tmp_path):

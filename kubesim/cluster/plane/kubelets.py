@@ -11,6 +11,7 @@ from kubesim.kubelet.config import KubeletConfig, VolumePlugin
 from kubesim.kubelet.interfaces.csi import CsiPlugin
 from kubesim.kubelet.interfaces.trust_bundles import TrustBundlePlugin
 from kubesim.kubelet.kubelets import Kubelets
+from kubesim.kubelet.saved import model_hash
 from kubesim.snapshot.model import Snapshot
 
 
@@ -41,13 +42,16 @@ def adopt_nodes(kubelets: Kubelets, snapshot: Snapshot) -> None:
         from kubesim.snapshot.start_ups import DumpedStartUps
 
         kubelets.behaviour_overrides.append(snapshot.derived(DumpedStartUps))
+    draws = snapshot.draws.get("pods")
+    if draws and snapshot.draws.get("model") != model_hash(kubelets.model):
+        draws = {uid: {**entry, "exits": {}} for uid, entry in draws.items()}
     # ``held`` has the uids of the objects that must stay as they were dumped.
     kubelets.adopt_nodes(
         snapshot.held,
         snapshot.down_nodes,
         is_dump=snapshot.has_dumped_nodes,
         disconnected=snapshot.disconnected_nodes,
-        saved_draws=snapshot.draws.get("pods"),
+        saved_draws=draws,
     )
     for name, conditions in snapshot.simulated_pressure.items():
         if isinstance(agent := kubelets.nodes.get(name), AdoptingAgent):
