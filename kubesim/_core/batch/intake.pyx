@@ -1,7 +1,8 @@
 """``JobIntake``: fill the arrays that a batch queue derives from the jobs of a trace, such as their priorities and their demands for quota.
 
-A ``Derivation`` computes such an array for a range of jobs. Every replay runs it once, for the whole trace. In an open run, that
-trace is mostly spare room, so the derivation runs again for each job that arrives. studies/replay/batch/intake.py creates the arrays.
+A ``Derivation`` computes such an array for a range of jobs. Every replay runs it once, for the whole trace. If jobs are submitted
+during the run, the trace has preallocated rows for them, and the derivation runs again for each job that is written into those rows.
+studies/replay/batch/intake.py creates the arrays.
 
 Array suffixes: J jobs, P Pods, T Pod templates, O owners, R the trace's resources, X the resources that a caller asks for.
 """

@@ -1,7 +1,10 @@
 """EASY backfilling: the first unit that does not fit gets a reservation, and later ones may start if they do not delay it.
 
-forecast.pyx explains the terms. The reservation lasts for one pass over the queue. It is computed only when a later unit would otherwise
-start, and the two compete for nodes: the sets of nodes that they may use overlap, directly or through others.
+The reservation lasts for one pass over the queue. It is computed only when a later unit would otherwise start, and the two compete for
+nodes: the sets of nodes that they may use overlap, directly or through others.
+
+If a filter has refused the unit, free resources do not show where it fits, so a dry run of the scheduler (a trial) chooses its nodes.
+A ``lower`` request counts each Pod of a gang as its smallest. forecast.pyx has an example.
 
 With quotas, the reservation also holds the unit's share of its owner's quota. owner_heads.pyx protects the quota of the other owners'
 first jobs. A unit is a gang, or one Pod of any other job.
@@ -23,7 +26,7 @@ cdef class EasyReservation:
         self.forecast = forecast
         self.unit = -1
         self.start_ns = ENDLESS
-        if forecast.domain_search is not None and not forecast.fit.checks:  # a check reads all booked nodes
+        if forecast.domain_search is not None and not forecast.fit.checks:  # a dry run reads all booked nodes
             (<object> forecast.timeline).skip_full_nodes()
 
     cdef int clear(self) except -1:
@@ -55,6 +58,7 @@ cdef class EasyReservation:
             # Booking has further effects on the quotas and the dry runs, so it cannot be put off beside those.
             if self.is_booked or not has_topology(&reserved) or forecast.quotas is not None or forecast.fit.checks:
                 return False
+            # Find the reservation's start and its topology domains, without booking its nodes.
             forecast.domain_search.preview(&reserved, length_of(forecast, self.unit))
             self.is_previewed = True
         # A new speed may bring an end forward, and so leave more room than the preview has found.
@@ -71,7 +75,7 @@ cdef class EasyReservation:
         if needs_trial(self):
             self.start_ns, rows = forecast.first_trial(self.unit, &lower)
             forecast.trial_start_ns = self.start_ns
-            forecast.trial_rows = rows  # later units keep clear of the booked nodes, so a joint trial must try those
+            forecast.trial_rows = rows  # later units keep clear of the booked nodes, so a trial with both units must try those
             forecast.book_rows(self.unit, rows, self.start_ns)
         else:
             self.start_ns = forecast.book_earliest(self.unit, &lower, from_ns=forecast.timeline.now_ns + 1, before_ns=ENDLESS)
