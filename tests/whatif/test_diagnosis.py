@@ -194,3 +194,18 @@ def test_only_workloads_with_one_obstacle_share_a_paragraph():
         text = " ".join(str(report).split())
         assert text.count("disk=ssd") == text.count("disk=hdd") == 1
         assert text.count("he same") == 2
+
+
+@pytest.mark.parametrize("keys", [(ZONE, HOST), (HOST, ZONE)])
+@pytest.mark.parametrize("zone", ["a", "b"])
+def test_the_advised_node_passes_both_spread_constraints(keys, zone):
+    nodes = [node(f"n{number}", labels={ZONE: each}) for number, each in enumerate("aab", 1)]
+    replicas = [pod(f"web-{index}", labels={"app": "web"}, nodeName=f"n{number}") for index, number in enumerate("11233")]
+    constraints = [each for key in keys for each in spread(key)["topologySpreadConstraints"]]
+    cluster = running(*nodes, *replicas, pod("last", labels={"app": "web"}, topologySpreadConstraints=constraints), nodes=0)
+
+    (wait,) = cluster.waits()
+    assert {cause.hint for cause in wait.causes} == {f"use ScheduleAnyway, or raise maxSkew, or add a node with {ZONE}=b"}
+
+    cluster.apply(node("new", labels={ZONE: zone}))
+    assert cluster.run_for("1m").get("Pod", "last")["spec"].get("nodeName") == ("new" if zone == "b" else None)

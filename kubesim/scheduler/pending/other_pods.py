@@ -121,9 +121,7 @@ def _explain_skew(nodes: RemainingNodes, pod: PodInfo, plugin: PodTopologySpread
     """Explain an exceeded maxSkew by the matching Pods of each domain, as in "zone-a has 0, zone-b has 2"."""
     rule = domains.constraint
     domain_names = nodes.table.label_column(rule.key).values
-    # A node is eligible if it has all topology keys, and passes the constraint's nodeAffinityPolicy and nodeTaintsPolicy.
-    eligible_domains = np.flatnonzero(domains.has_eligible_node_V).tolist()
-    emptiest_first = sorted(eligible_domains, key=domains.count_V.item)
+    emptiest_first = _emptiest_first(domains)
     counts = ", ".join(f"{domain_names[each]} has {domains.count_V[each]}" for each in emptiest_first[:LISTED_MAX])
     if len(emptiest_first) > LISTED_MAX:
         counts += f", and the others have up to {domains.count_V.max()}"
@@ -132,28 +130,39 @@ def _explain_skew(nodes: RemainingNodes, pod: PodInfo, plugin: PodTopologySpread
     if len(emptiest_first) < rule.domain_count_min:
         asks += f" and minDomains {rule.domain_count_min}"
         offers = f"the nodes form only {format_count(len(emptiest_first), 'domain')}, and {offers}"
-        is_new = Requirement(rule.key, "NotIn", tuple(str(domain_names[each]) for each in eligible_domains))
+        is_new = Requirement(rule.key, "NotIn", tuple(str(domain_names[each]) for each in emptiest_first))
         alternative = nodes.further_node_hint(" in each missing domain", is_new)
     elif _fits_without_tainted_nodes(pod, plugin, domains, rows):
         offers += " (tainted nodes count too)"
         alternative = "set nodeTaintsPolicy: Honor"
     else:
-        alternative = either("raise maxSkew", _room_in_domain_hint(nodes, rule.key, emptiest_first[0]))
+        alternative = either("raise maxSkew", _room_in_domain_hint(nodes, pod, plugin, rule.key, emptiest_first[0]))
     hint = either(_soften(domains), alternative)
     return PendingCause(kind=SPREAD, asks=asks, offers=offers, field=CONSTRAINTS, key=rule.key, hint=hint, is_contention=True)
 
 
-def _room_in_domain_hint(nodes: RemainingNodes, key: str, domain: int) -> str:
+def _room_in_domain_hint(nodes: RemainingNodes, pod: PodInfo, plugin: PodTopologySpread, key: str, domain: int) -> str:
     """Say how the Pod could run in a domain. Return "" if its selectors or volumes keep it out."""
-    column = nodes.table.label_column(key)
-    full_rows = nodes.suitable_rows[column.ids_N[nodes.suitable_rows] == domain]
-    # Another constraint may have ruled out a suitable node, which room would not change.
-    if len(full_rows) and all(each.kind != SPREAD or not each.is_contention for each in nodes.causes):
+    constraints = _hard_constraints(pod, plugin)
+    in_domain = nodes.suitable_rows[nodes.table.label_column(key).ids_N[nodes.suitable_rows] == domain]
+    # Room would not help on a node that another constraint rules out.
+    full_rows = in_domain[plugin.filter(HardState(pod, tuple(constraints)), in_domain) == 0]
+    if len(full_rows):
         return f"make room on {nodes.each_of(full_rows[:1])}"
-    if key == HOSTNAME:
-        return nodes.further_node_hint()
-    value = str(column.values[domain])
-    return nodes.further_node_hint(f" with {key}={value}", Requirement(key, "In", (value,)))
+    # A new node must also pass each other constraint that rules out a domain. Its hostname is a new domain anyway.
+    wanted = {key: domain}
+    for other in constraints:
+        if other.count_V.max() - other.minimum >= other.constraint.max_skew:
+            wanted.setdefault(other.constraint.key, _emptiest_first(other)[0])
+    wanted.pop(HOSTNAME, None)
+    labels = {label: str(nodes.table.label_column(label).values[each]) for label, each in wanted.items()}
+    detail = f" with {listed(map('='.join, labels.items()))}" if labels else ""
+    return nodes.further_node_hint(detail, *(Requirement(label, "In", (value,)) for label, value in labels.items()))
+
+
+def _emptiest_first(domains: HardDomains) -> list[int]:
+    """Return the domains that have an eligible node: one with all topology keys, which passes nodeAffinityPolicy and nodeTaintsPolicy."""
+    return sorted(np.flatnonzero(domains.has_eligible_node_V).tolist(), key=domains.count_V.item)
 
 
 def _fits_without_tainted_nodes(pod: PodInfo, plugin: PodTopologySpread, domains: HardDomains, rows: Ints) -> bool:
