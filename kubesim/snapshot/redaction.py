@@ -7,6 +7,7 @@ placeholder if the field is required. A value without a schema, such as a custom
 container's command is replaced by one that takes as long and exits with the same code.
 """
 
+import re
 from typing import Any
 
 from kubesim.api import schema
@@ -50,6 +51,8 @@ def redact(obj: Object, keep_values: bool = False) -> None:
     if (group, obj["kind"]) == ("storage.k8s.io", "StorageClass") and obj.get("parameters"):
         # A few fixed words say that its volumes span zones.
         kept["parameters"] |= {name: value for name, value in obj["parameters"].items() if segments_by_parameter(value) != 1}
+    if (group, obj["kind"]) == ("kubesim.dev", "Behavior") and "listens" in kept.get("spec", {}):
+        kept["spec"]["listens"] = _bare_ports(kept["spec"]["listens"])
     if release := annotated_release(obj):
         kept["metadata"].setdefault("annotations", {})[RELEASE_ANNOTATION] = release
     obj.clear()
@@ -116,7 +119,13 @@ def _placeholder(value: Any, key: str) -> Any:
 
 
 def _allowed_annotations(values: Any) -> Object:
-    return {name: text for name, text in values.items() if name.startswith(allowed.ANNOTATION_PREFIXES)}
+    kept = {name: text for name, text in values.items() if name.startswith(allowed.ANNOTATION_PREFIXES)}
+    return kept | {name: _bare_ports(text) for name, text in kept.items() if f"{name}.".startswith("kubesim.dev/listens.")}
+
+
+def _bare_ports(listens: Any) -> str:
+    """Drop the paths from the setting ``listens``. The probes lose theirs, and would no longer match."""
+    return re.sub(r"/[^\s,]*", "", str(listens))
 
 
 def _redact_command(words: list[str], container: Object) -> list[str]:

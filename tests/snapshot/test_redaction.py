@@ -12,6 +12,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.kubelet.commands import predict_exit
 from kubesim.snapshot import allowed
 from kubesim.snapshot.redaction import redact
+from kubesim.testing import builders
 from tests.api.specimens import GOOD
 from tests.snapshot.objects import obj
 from tests.whatif import dumps
@@ -112,3 +113,23 @@ def test_what_a_release_redacted_can_be_updated(monkeypatch, lost):
         updated = cluster.patch(each["kind"], metadata["name"], {"metadata": {"labels": {"a": "b"}}}, metadata.get("namespace"))
         assert updated["metadata"]["labels"] == {"a": "b"}
     assert "*" not in json.dumps(cluster.get("ClusterRole", "reader")["rules"])
+
+
+@pytest.mark.parametrize("place", ["listens", "listens.main", "Behavior"])
+@pytest.mark.parametrize(("port", "is_ready"), [(80, True), (81, False)])
+def test_a_redacted_probe_still_matches_the_port_that_served_its_path(place, port, is_ready):
+    listens = f"80/{SECRET},grpc:90"
+    pod = builders.pod("web")
+    pod["spec"]["containers"][0] |= {"name": "main", "readinessProbe": {"httpGet": {"port": port, "path": f"/{SECRET}"}}}
+    objects = [pod]
+    if place == "Behavior":
+        objects.insert(0, obj("kubesim.dev/v1alpha1", "Behavior", "web", spec={"listens": listens}))
+    else:
+        pod["metadata"]["annotations"] = {f"kubesim.dev/{place}": listens}
+    for each in objects:
+        redact(each)
+    assert SECRET not in json.dumps(objects)
+
+    cluster = Cluster(nodes=1)
+    cluster.apply(objects)
+    assert cluster.run_for("1m").get("Pod", "web")["status"]["containerStatuses"][0]["ready"] == is_ready
