@@ -5,13 +5,12 @@ list has its restart count, the time of its exit or None, its exit code, and the
 settings that decided the exit. They show after loading whether a setting has been edited since.
 """
 
-import re
 from collections.abc import Iterable
 from dataclasses import replace
 from hashlib import blake2b
 
 from kubesim.kubelet.models.contract import ContainerBehaviour, Model
-from kubesim.kubelet.models.default import DefaultModel
+from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.pod_state import NEVER_NS, NO_EXIT, Container, Exit
 from kubesim.kubelet.pod_worker import PodWorker
@@ -21,11 +20,14 @@ EXIT_FIELDS = ("run_for_ns", "exit_codes", "crashes")
 
 
 def model_hash(model: Model) -> str:
-    """Return a hash of a model's class and attributes. The saved exits hold only for a model with the same hash."""
-    # The default model's other attributes decide no exit, and its seed is the cluster's.
-    attributes = model.latencies if type(model) is DefaultModel else getattr(model, "__dict__", model)
-    without_addresses = re.sub(r" at 0x\w+", "", f"{type(model).__qualname__} {attributes!r}")
-    return blake2b(without_addresses.encode(), digest_size=8).hexdigest()
+    """Return a hash of a model's class and settings. The saved exits hold only for a model with the same hash."""
+    if type(model) is DefaultModel:
+        settings: object = model.latencies  # its other attributes decide no exit
+    else:
+        # The repr of a set or of an arbitrary object differs between processes.
+        attributes = getattr(model, "__dict__", {})
+        settings = {name: value for name, value in attributes.items() if isinstance(value, int | float | str | Latencies)}
+    return blake2b(f"{type(model).__qualname__} {settings!r}".encode(), digest_size=8).hexdigest()
 
 
 def save_draws(agents: Iterable[NodeAgent]) -> Object:
