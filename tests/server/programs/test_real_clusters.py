@@ -381,3 +381,33 @@ def test_a_subprocess_keeps_a_kubeconfig_that_its_program_makes_for_the_simulate
     os.mkfifo(home / "pipe")
     monkeypatch.setenv("KUBECONFIG", str(home / "missing"))
     run(main)
+
+
+@pytest.mark.parametrize("way", ["asyncio", "poll"])
+def test_a_function_sees_the_new_file_of_a_subprocess_however_it_learns_of_the_end(home, way):
+    async def with_asyncio():
+        process = await asyncio.create_subprocess_shell("echo > ~/new")
+        while process.returncode is None:
+            await asyncio.sleep(0.001)
+        return (home / "new").exists()
+
+    def with_poll():
+        process = subprocess.Popen("echo > ~/new", shell=True)
+        while process.poll() is None:
+            pass
+        return (home / "new").exists()
+
+    with Cluster(nodes=1) as cluster:
+        assert cluster.spawn(with_asyncio if way == "asyncio" else with_poll).join("1h")
+
+
+def test_the_folder_and_the_environment_of_a_subprocess_may_be_positional(production, home):
+    def output(*command):
+        env = {"WORD": "kept", "KUBECONFIG": production.kubeconfig}
+        return subprocess.Popen(command, -1, None, None, subprocess.PIPE, None, None, True, False, home, env, True).communicate()[0]
+
+    word, kubeconfig = run(lambda: output("sh", "-c", "echo $WORD $KUBECONFIG")).split()
+    assert word == "kept"
+    assert kubeconfig != production.kubeconfig
+    with pytest.raises(AssertionError, match="which leads to a real cluster"):
+        run(lambda: output("true", "--kubeconfig", ".kube/config"))

@@ -25,6 +25,10 @@ from kubesim.hosting.threads.patches.redirect import Function, patched_attribute
 HEAD_BYTES_MAX = 1 << 16
 _HOST_HEADER = re.compile(rb"[A-Z]+ \S+ HTTP/1\.[01]\r\n(?:[^\r]+\r\n)*?(?i:host): *([!-~]+)")
 _TUNNEL = re.compile(rb"CONNECT ([!-~]+) HTTP/")
+POPEN_PARAMETERS = (
+    "args", "bufsize", "executable", "stdin", "stdout", "stderr", "preexec_fn", "close_fds", "shell", "cwd", "env", "universal_newlines",
+    "startupinfo", "creationflags", "restore_signals", "start_new_session", "pass_fds",
+)  # fmt: skip
 
 
 def _calling_runtime() -> Any:
@@ -115,8 +119,9 @@ def _checked(real: Function, check: Function) -> Function:
 
 
 def safe_options(runtime: Any, arguments: tuple[Any, ...], options: dict[str, Any]) -> dict[str, Any]:
-    """Return the keyword arguments of a process's ``Popen``, with a safe ``env``. Raises RealClusterError."""
-    command = arguments[0] if arguments else options.get("args", ())
+    """Return all arguments of a process's ``Popen`` by name, with a safe ``env``. Raises RealClusterError."""
+    options = dict(**dict(zip(POPEN_PARAMETERS, arguments)), **options)  # an argument that is given twice raises TypeError
+    command = options.get("args", ())
     words = command if isinstance(command, list | tuple) else [command]
     texts = [os.fsdecode(each) for each in words if isinstance(each, str | bytes | os.PathLike)]
     with _reported(runtime):
@@ -140,7 +145,7 @@ def _with_safe_options(real: Function) -> Function:
     @wraps(real)
     def start(process: object, *arguments: Any, **options: Any) -> None:
         if current.owner in open_runtimes:
-            options = safe_options(current.owner, arguments, options)
+            arguments, options = (), safe_options(current.owner, arguments, options)
         real(process, *arguments, **options)
 
     return start
