@@ -5,7 +5,6 @@ Upstream: client-go/rest/request.go.
 
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, urlencode
 
 import orjson
 
@@ -50,6 +49,8 @@ def handle(services: "ApiServices", request: Request) -> Generator[Any, Any, Any
 
 
 def _http_request(backend: "Backend", prefix: str, plural: str, request: Request) -> Any:
+    from urllib.parse import quote, urlencode
+
     name = "" if request.verb == "create" and not request.subresource else request.name
     parts = ["namespaces", request.namespace] if request.namespace else []
     parts += [part for part in (plural, name, request.subresource) if part]

@@ -15,7 +15,6 @@ Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple, Protocol, Self
-from urllib.parse import parse_qsl, unquote, urlsplit
 
 import orjson
 
@@ -192,6 +191,8 @@ class FunctionWebhooks:
             is_for_webhook = request.user is None  # only requests to aggregated APIs have a user
             if found is not None or is_for_webhook:
                 return found
+            from urllib.parse import urlsplit
+
             target = urlsplit(target).path
         prefixes = [where for where in self._handlers if target.startswith(where)]
         return self._handlers[max(prefixes, key=len)] if prefixes else None
@@ -224,6 +225,8 @@ class FunctionWebhooks:
 
 def forwarded_document(request: OutboundRequest) -> Object:
     """A forwarded request in the form that a function for an aggregated API gets."""
+    from urllib.parse import parse_qsl, unquote, urlsplit
+
     parts = urlsplit(request.url)
     query = dict(parse_qsl(parts.query, keep_blank_values=True))
     return {"method": request.method, "path": unquote(parts.path), "query": query, "user": request.user, "object": request.body}
@@ -231,6 +234,8 @@ def forwarded_document(request: OutboundRequest) -> Object:
 
 def connection_error(request: OutboundRequest) -> str:
     """Return Go's error message for a request to an address without a server."""
+    from urllib.parse import urlsplit
+
     is_for_webhook = request.user is None
     if request.service is not None and is_for_webhook:
         _, service_name, _ = request.service

@@ -90,4 +90,4 @@ def test_a_cluster_imports_kinds_and_features_at_their_first_use():
         "cluster.draining", "cluster.programs.reconciler", "observe.flow", "scheduler.loop.deferred_resizes",
     )  # fmt: skip
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
-    assert FOR_ERRORS.isdisjoint(modules)
+    assert {*FOR_ERRORS, "urllib.parse"}.isdisjoint(modules)
