@@ -4,6 +4,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
+from kubesim.studies.replay.batch import time_slices
 from tests.studies.modes import assert_equal_tables, general_loop
 
 SLICES = BatchQueue(rank="las", suspend=True, blocking=False, interval="1m")
@@ -70,3 +71,38 @@ def test_there_is_no_warning_if_until_is_too_early():
 def test_compare_shows_the_warning():
     variants = {"fifo": {"queue": "fifo"}, "slices": {"queue": SLICES}}
     assert is_warned(kubesim.compare(variants, trace=[SERVICE, BATCH], nodes=1, seeds=1, workers=1))
+
+
+SERVICES = [SERVICE | {"name": f"service-{number}", "cpu": 4} for number in range(6)]
+SMALL_NODE = [{"name": "small", "cpu": 4, "memory_gib": 8}]
+POOL = {"name": "extra", "price": 1, "max": 2, "allocatable": {"cpu": 8, "memory": "32Gi"}, "provision_time": "0s"}
+FAST_SLICES = SLICES._replace(interval="1s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"autoscaler": "karpenter", "pools": [POOL]},
+        {"autoscaler": "karpenter", "pools": [POOL], "mode": "cluster"},
+        {"watch_latency": "2s"},
+    ],
+    ids=["karpenter", "cluster", "latency"],
+)
+@pytest.mark.filterwarnings("ignore::kubesim.InputWarning")
+def test_a_replay_ends_although_each_endless_turn_sets_a_timer_beyond_the_next(options, monkeypatch):
+    monkeypatch.setattr(time_slices, "TURNS_MAX", 50)
+    results = kubesim.replay(SERVICES, SMALL_NODE, queue=FAST_SLICES, **options)
+    assert 50 <= results.metrics["suspensions"] < 500
+    assert not any("failures" in warning for warning in results.warnings)
+    longer = kubesim.replay(SERVICES, SMALL_NODE, queue=FAST_SLICES, until="10m", **options)
+    assert longer.metrics["suspensions"] > results.metrics["suspensions"]
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::kubesim.InputWarning")
+def test_endless_turns_do_not_end_a_replay_before_a_late_job(monkeypatch):
+    monkeypatch.setattr(time_slices, "TURNS_MAX", 50)
+    late = BATCH | {"arrival": 300, "duration": 1, "cpu": 4}
+    results = kubesim.replay([*SERVICES, late], SMALL_NODE, queue=FAST_SLICES, autoscaler="karpenter", pools=[POOL])
+    assert results.jobs["ended"][-1] > 300

@@ -59,7 +59,7 @@ class FutileLaunches:
         """Count a node that was abandoned or has expired, and at the limits stop the replay or warn."""
         player = self._player
         now_ns = player.kernel.now_ns
-        if player.has_time_limit or player.ended_count != self._ended_count or self._expects_progress():
+        if player.has_time_limit or player.ended_count != self._ended_count or player.awaits_scheduled_event() or self._can_job_end():
             self._reset_counts()
             return
         if node.created_ns < self._counted_ns.get(node.offering, 0):  # nodes that existed side by side count once
@@ -95,16 +95,6 @@ class FutileLaunches:
         """Note the progress of a job with several Pods, each of which may start and end between two timeouts."""
         if state == State.COMPLETED:
             self._reset_counts()
-
-    def _expects_progress(self) -> bool:
-        """Return whether a job will still arrive, end, be cancelled or be deleted, or a fault will begin or end."""
-        player = self._player
-        deletion_ns_P = player.trace.deletion_ns_P
-        if player.arrived_count < player.trace.job_count or self._can_job_end() or player.awaits_cancellation:
-            return True
-        if deletion_ns_P is not None and deletion_ns_P.max() > player.now_ns:
-            return True
-        return player.faults is not None and player.faults.awaits_change()
 
     def _can_other_pod_end(self) -> bool:
         """Return whether a Pod from outside the trace runs to completion, as a Job's does, and so will free room on its node."""

@@ -81,6 +81,7 @@ class Player(JobFeed):
     has_idle_rounds = False
     nodes_changed_ns = 0  # the kernel's time at which a batch queue last saw its nodes change
     has_futile_launches = False  # whether the run has stopped because an autoscaler only replaced nodes that timed out
+    has_endless_turns = False  # whether the run has stopped because only jobs without an end took turns on the nodes
     has_time_limit = False  # whether the caller has set the length of the run
     on_forbidden_fit: Callable[[int], object] | None = None  # tells a batch queue that the scheduler has found room for a forbidden unit
     queue_interval_ns = 0  # a batch queue starts jobs only at multiples of this time, unless it is 0
@@ -226,10 +227,20 @@ class Player(JobFeed):
         """Return whether a fault is active that will end by itself."""
         return self.faults is not None and self.faults.awaits_recovery()
 
+    def awaits_scheduled_event(self) -> bool:
+        """Return whether a job will still arrive, be cancelled or be deleted, or a fault will begin or end."""
+        if self.arrived_count < self.trace.job_count or self.awaits_cancellation:
+            return True
+        deletion_ns_P = self.trace.deletion_ns_P
+        if deletion_ns_P is not None and deletion_ns_P.max() > self.now_ns:
+            return True
+        return self.faults is not None and self.faults.awaits_change()
+
     @property
     def is_over(self) -> bool:
-        """Whether every job has ended, or only random failures, futile launches or the scheduler's errors keep the replay busy."""
-        return self.done or self._futile_count >= FUTILE_FAILURES_MAX or self._has_endless_errors or self.has_futile_launches
+        """Whether every job has ended, or only random failures, futile launches, the scheduler's errors or endless turns go on."""
+        is_futile = self._futile_count >= FUTILE_FAILURES_MAX or self._has_endless_errors or self.has_futile_launches
+        return self.done or is_futile or self.has_endless_turns
 
     @property
     def is_played_whole(self) -> bool:
@@ -354,7 +365,7 @@ class Player(JobFeed):
         elif self.has_futile_launches:
             cause = "node after node expired or was not ready in time"
             yield CodedText("futile-launches", f"the run stopped because {cause}, and {unfinished} had not ended; {advice}")
-        elif self.is_over:  # jobs are left, so it was the limit on futile failures that ended the run
+        elif self._futile_count >= FUTILE_FAILURES_MAX:
             failures = f"{FUTILE_FAILURES_MAX:,} failures during which no job with an end ran"
             yield CodedText("futile-failures", f"the run stopped after {failures}; {unfinished} had not ended")
         if self._endless_deferral is not None:
