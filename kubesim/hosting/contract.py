@@ -9,7 +9,6 @@ from itertools import chain, count
 
 from kubesim.api.problems import Problem
 from kubesim.errors import Error
-from kubesim.hosting.failures import Failures
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, Kernel
 from kubesim.kernel.time import MINUTE
 from kubesim.kernel.wake import Wakeup
@@ -120,6 +119,8 @@ class Program:
     had_multiple_queued = False  # whether several objects were ever queued together, so that their order could have mattered
 
     def __init__(self, simulation: Simulation, name: str, timeout: float = math.inf) -> None:
+        from kubesim.hosting.failures import Failures
+
         if not timeout > 0:
             raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
         self.timeout = timeout

@@ -2,7 +2,6 @@
 
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
-from html import escape
 from itertools import pairwise
 from math import ceil, floor, log10
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -69,6 +68,8 @@ def axis_title(text: str) -> dict[str, Any]:
 
 def label(text: str) -> str:
     """Escape text for plotly.js, which interprets some HTML tags in every string."""
+    from html import escape
+
     return escape(text, quote=False)
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -99,6 +98,8 @@ class Report:
         return f"<Report: {self.answer}>"
 
     def _repr_html_(self) -> str:
+        from html import escape
+
         style = "width:100%;height:720px;border:0"
         sandbox = "allow-scripts allow-downloads"
         return f'<iframe sandbox="{sandbox}" title="{escape(self.title)}" style="{style}" srcdoc="{escape(self.render())}"></iframe>'

@@ -6,10 +6,9 @@ recording of a real cluster's jobs. In a replay, containers start instantly, GPU
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from fractions import Fraction
 from ipaddress import IPv4Address
 from numbers import Real
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
 from kubesim.api.memo import IdentityMemo
@@ -26,6 +25,9 @@ from kubesim.workload.pools import Pool
 from kubesim.workload.traces.csv_rows import Warn
 from kubesim.workload.traces.topologies import may_have_topology
 from kubesim.workload.traces.trace import IMAGE, Trace
+
+if TYPE_CHECKING:
+    from fractions import Fraction
 
 DEFAULT_POD_IP_COUNT = 253  # the Pod IP addresses in a node's default podCIDR
 HOST_BITS_MAX = 17  # the host bits of the largest podCIDR
@@ -88,17 +90,21 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: obj
     return replace(config, nodes=nodes, model=model, autoscaler=autoscaler, images=images)
 
 
-def _overcommit_factors(overcommit: object) -> dict[str, Fraction]:
+def _overcommit_factors(overcommit: object) -> dict[str, "Fraction"]:
     """Return the overcommit factor of each resource, omitting factors of 1. Raises ValueError for an invalid factor."""
     given = dict(overcommit) if isinstance(overcommit, Mapping) else dict.fromkeys((CPU, MEMORY), overcommit)
     for name, factor in given.items():
         if name not in (CPU, MEMORY) or isinstance(factor, bool) or not isinstance(factor, Real) or not 0 < float(factor) <= OVERCOMMIT_MAX:
             expected = f'a factor above 0 and up to {OVERCOMMIT_MAX}, such as 1.2, or one for each of "cpu" and "memory"'
             raise ValueError(f"overcommit is {overcommit!r}; expected {expected}")
+    if all(factor == 1 for factor in given.values()):
+        return {}
+    from fractions import Fraction
+
     return {name: Fraction(str(factor)) for name, factor in given.items() if factor != 1}
 
 
-def _overcommitted(status: Object, factors: Mapping[str, Fraction]) -> Object:
+def _overcommitted(status: Object, factors: Mapping[str, "Fraction"]) -> Object:
     """Return a node's status with its capacity and allocatable amounts multiplied by the ``factors``."""
     changed = dict(status)
     for field in ("capacity", "allocatable"):

@@ -29,10 +29,10 @@ def test_a_direct_replay_imports_no_cluster():
     of_other_replays = (
         "_core.batch.dispatcher", "_core.replay.store", "kubelet.registration", "observe.summary", "scheduler.backlog",
         "studies.replay.batch.assembly", "studies.replay.batch.nodes", "studies.replay.direct.scheduler", "studies.replay.stalled",
-        "kubelet.shell.interpreter", "workload.sources",
+        "kubelet.shell.interpreter", "workload.sources", "kernel.network",
     )  # fmt: skip
     assert [name for name in of_other_replays if f"kubesim.{name}" in modules] == []
-    assert {*FOR_ERRORS, "shutil", "tempfile"}.isdisjoint(modules)
+    assert {*FOR_ERRORS, "shutil", "tempfile", "fractions", "html"}.isdisjoint(modules)
 
 
 @pytest.mark.slow
@@ -87,7 +87,8 @@ def test_a_cluster_imports_kinds_and_features_at_their_first_use():
     unwanted = (
         "api.cel", "api.go_template", "api.kinds.ingress", "api.kinds.resourceclaim", "autoscaler", "etcd.raft",
         "etcd.members.replicated", "network.proxy", "report.charts", "report.document", "snapshot.read", "workload.traces.reading",
-        "cluster.draining", "cluster.programs.reconciler", "observe.flow", "scheduler.loop.deferred_resizes",
+        "cluster.draining", "cluster.programs.reconciler", "observe.flow", "scheduler.loop.deferred_resizes", "hosting.failures",
+        "kernel.network", "observe.summary", "observe.waits.listing",
     )  # fmt: skip
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
     assert {*FOR_ERRORS, "urllib.parse"}.isdisjoint(modules)

@@ -11,8 +11,7 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.plane.control_plane import ControlPlane
 from kubesim.kernel.time import format_duration
 from kubesim.kubelet.pod_state import RUNNING
-from kubesim.observe.waits import Lister, Wait, pod_cause, waits
-from kubesim.observe.waits.endless import crash_loop_waits, finalizer_waits
+from kubesim.observe.waits import Lister, Wait
 from kubesim.scheduler import Explanation, SchedulerConfig, SchedulingEngine, watched_resources
 from kubesim.scheduler.pending import PendingCause
 from kubesim.scheduler.state import is_terminal
@@ -40,6 +39,8 @@ def _lacks_resource_version(value: object) -> bool:
 
 def what_holds(pod: Object, plane: ControlPlane, objects: Lister, controllers: Sequence[str]) -> str:
     """Return what ``find_waits`` knows of one Pod, beyond the scheduler's message; "" if that is nothing."""
+    from kubesim.observe.waits import pod_cause
+
     cause = pod_cause(pod, objects, controllers, plane.kubelets.config.volume_plugins, plane.kubelets.waiting())
     awaits_scheduler = plane.is_scheduler_down and not pod["spec"].get("nodeName") and not is_terminal(pod)
     return "; and for ".join(filter(None, ["the scheduler, which is down", cause])) if awaits_scheduler else cause
@@ -117,6 +118,8 @@ def fresh_engine(plane: ControlPlane, seed: int = 0) -> SchedulingEngine:
 
 def find_waits(plane: ControlPlane, config: ClusterConfig, objects: Lister, controllers: Sequence[str]) -> list[Wait]:
     """Return those of the ``objects`` that do not run, each with its cause. ``controllers`` names the controllers that run."""
+    from kubesim.observe.waits import waits
+
     kinds = _kinds(plane)
     kubelets = plane.kubelets
     profiles = (config.running_scheduler or SchedulerConfig()).profiles
@@ -128,6 +131,8 @@ def find_waits(plane: ControlPlane, config: ClusterConfig, objects: Lister, cont
 
 def timeout_causes(plane: ControlPlane, waiting: Sequence[Wait]) -> list[Wait]:
     """Add finalizers, crash loops and endless evictions to the result of ``find_waits``. The likely causes of a timeout come first."""
+    from kubesim.observe.waits.endless import crash_loop_waits, finalizer_waits
+
     objects = plane.apiserver.peek_all
     finalized, further_finalized = finalizer_waits(objects, _kinds(plane))
     crash_loops = crash_loop_waits(objects, plane.kernel.now_ns, dict(_first_crashes(plane)))
