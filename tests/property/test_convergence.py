@@ -172,7 +172,9 @@ def test_no_controller_keeps_anything_of_an_undone_edit(name):
         check_steps(partial(check_lifecycle, observers=[edits], options=theme.options), round_trips(theme, seed))
 
     check()
-    assert repeats_one_seed() or edits.rarer_than(sample_size(trip_count(name))) == {}
+    # Each of the fixed examples undoes every edit. Under a new seed, an example may miss one.
+    minimum = sample_size(trip_count(name)) if settings().derandomize else 1
+    assert repeats_one_seed() or edits.rarer_than(minimum) == {}
 
 
 @for_seeds(count=6)
