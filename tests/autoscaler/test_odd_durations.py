@@ -173,3 +173,12 @@ def test_overlapping_expiries_end_the_replay_if_the_jobs_left_are_endless_or_sta
     jobs = [{"arrival": arrival, "duration": duration, "cpu": 3} for arrival in range(0, 600, 100)]
     short_job = {"arrival": 0, "duration": 10, "cpu": 1}
     assert STOPPED in str(karpenter([short_job, *jobs], [pool(provision_time="5m")], "10m").warnings)
+
+
+@pytest.mark.filterwarnings("ignore::kubesim.InputWarning")
+def test_a_reboot_that_leaves_the_node_ready_wakes_karpenter_in_both_modes():
+    service = {"arrival": 1, "duration": None, "cpu": 2}
+    nodes = [{"name": "n0", "cpu": 2, "memory_gib": 32, "gpu": 1}, {"name": "n1", "cpu": 4, "memory_gib": 8, "gpu": 0}]
+    reboot = {"fault": "random-failures", "at": "5s", "mtbf": "60s", "mttr": "10s", "duration": "2m", "of": "fail-node"}
+    direct, cluster = (replay([service], nodes, autoscaler="karpenter", faults=[reboot], mode=mode) for mode in ("direct", "cluster"))
+    assert_equal_results(direct, cluster)

@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from kubesim._core.replay.infos import PodInfoFactory
 from kubesim._core.replay.observer import AutoscalerWatcher
 from kubesim._core.replay.store import DirectPodStore
-from kubesim.api.conditions import is_true
 from kubesim.api.gpus import devices_annotation
 from kubesim.api.meta import name_of, with_annotations
 from kubesim.api.node_template import NodeTemplate
@@ -61,7 +60,7 @@ class DirectEnvironment:
     def _on_node(self, old: Object | None, new: Object | None) -> None:
         if new is None:
             self.autoscaler.node_removed(name_of(old or {}))
-        elif old is None or old["spec"] != new["spec"] or is_true(old, "Ready") != is_true(new, "Ready"):
+        else:
             self.autoscaler.node_changed(new)
 
     # ---- actions -------------------------------------------------------------------------------------------------------------
