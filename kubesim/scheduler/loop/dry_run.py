@@ -155,7 +155,8 @@ class DryRun(ExitStack):
         placer = self._engine.profile_set.placers[info.facts.scheduler_name]
         # A whole cycle would call an extender's filter verb again, and offer it the nodes that the limits forbid.
         if self._engine.filters.has_extenders:
-            return placer.best_among(info, allowed_rows)
+            nominated_row = self._engine.table.find(info.nominated_node)
+            return nominated_row if nominated_row in allowed_rows else placer.choose_among(info, allowed_rows)
         if self._user_code.has_stateful_scores and not info.nominated_node:  # the lines below may score twice
             return placer.choose_among(info, allowed_rows)
         row = self._schedulers_row()

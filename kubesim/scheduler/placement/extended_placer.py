@@ -92,8 +92,8 @@ class ExtendedPlacer(Placer):
             remaining = [row for row in remaining if row not in by_row]
         return np.array(remaining, np.int64), rejected
 
-    def _best_row(self, pod: PodInfo, plan: Plan, rows: Ints) -> int:
-        """Score some rows of the scan that ``_filter`` has started, and return one of the best."""
+    def _best_row(self, pod: PodInfo, plan: Plan, rows: Ints, extender_scores_F: Ints | None = None) -> int:
+        """Score some rows of the scan that ``_filter`` has started, and return one of the best. Ask the extenders, unless that is done."""
         if len(rows) == 1:
             return int(rows[0])
         scan = self.scanner.scan
@@ -105,17 +105,22 @@ class ExtendedPlacer(Placer):
         if self._framework.score_step is not None:  # it has left only the best rows, and no extender scores together with it
             return scan.select()
         whole_F, fraction_F = np.divmod(sum_N[rows], 1)
-        total_F = whole_F.astype(np.int64)
+        total_F = whole_F.astype(np.int64) + (self._extender_scores(pod, rows) if extender_scores_F is None else extender_scores_F)
+        is_best_F = total_F == total_F.max()
+        is_best_F &= fraction_F == fraction_F[is_best_F].max()
+        scan.start_with(rows[is_best_F])
+        return scan.select()  # breaks the tie
+
+    def _extender_scores(self, pod: PodInfo, rows: Ints) -> Ints:
+        """Call the prioritize verbs, and return the sum of their scores for each of the rows."""
+        total_F = np.zeros(len(rows), np.int64)
         if not self._framework.user_code.skips.stateful_scores:
             for extender in self._extenders_of(pod):
                 if (scores_F := extender.prioritize(pod, rows.tolist())) is not None:
                     total_F += scores_F
                     if self._framework.answers is not None:
                         self._framework.answers.scores_F[extender.name] = np.asarray(scores_F)
-        is_best_F = total_F == total_F.max()
-        is_best_F &= fraction_F == fraction_F[is_best_F].max()
-        scan.start_with(rows[is_best_F])
-        return scan.select()  # breaks the tie
+        return total_F
 
     # ---- the shortcuts for equal Pods, which would skip calls ----------------------------------------------------------------
 
@@ -140,10 +145,13 @@ class ExtendedPlacer(Placer):
         passes_N[rows] = True
         return passes_N
 
-    def best_among(self, pod: PodInfo, rows: Ints) -> int:
-        """Score only these rows, which the filter verbs have passed already. Return -1 if a filter plugin fails."""
+    def choose_among(self, pod: PodInfo, rows: Ints) -> int:
+        """Choose one of these rows, which the filter verbs have passed already. Return -1 if a filter plugin fails."""
+        scores_F = self._extender_scores(pod, rows)
         try:
-            return self._best_row(pod, self._filter(pod), rows)
+            if scores_F.min() == scores_F.max():  # the extenders prefer no row, so a tie must be drawn as it is without them
+                return super().choose_among(pod, rows)
+            return self._best_row(pod, self._filter(pod), rows, scores_F)
         except CycleError:
             return -1
 
