@@ -7,17 +7,22 @@ return 405, so the parser is given a standard method instead.
 
 import logging
 import re
+import warnings
 from asyncio import AbstractEventLoop
 from typing import Any
 
 import httptools
 import uvicorn
+from uvicorn.config import UvicornDeprecationWarning
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
-from uvicorn.protocols.websockets.wsproto_impl import WSProtocol
 
 from kubesim.server.apiserver.auth.users import certificate_of
 from kubesim.server.apiserver.exec.spdy_session import UPGRADE, SpdySession
 from kubesim.server.apiserver.http2_protocol import HEAD_BYTES_MAX, HEAD_TOO_LARGE_TEXT, Http2Protocol
+
+# uvicorn's other implementation refuses a request line above 8 KiB, and an exec request has its whole command in the URL.
+with warnings.catch_warnings(action="ignore", category=UvicornDeprecationWarning):
+    from uvicorn.protocols.websockets.wsproto_impl import WSProtocol
 
 STANDARD_METHODS = frozenset((
     b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"CONNECT",
