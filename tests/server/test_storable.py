@@ -84,6 +84,14 @@ def test_requests_beyond_the_limits_are_refused(live):
     assert connection.sock.recv(12) == b"HTTP/1.1 431"
 
 
+def test_a_head_within_the_limit_may_arrive_in_parts(live):
+    connection = live.connect()
+    connection.send(b"GET /version HTTP/1.1\r\nHost: localhost\r\nX-Large: ".ljust(900_000, b"a"))
+    live.ok("GET", "/version")  # meanwhile the server reads the first part
+    connection.send(b"\r\n\r\n")
+    assert connection.sock.recv(12) in (b"HTTP/1.1 200", b"HTTP/1.1 401")
+
+
 def test_half_of_a_body_is_not_stored(live):
     connection = live.connect()
     connection.request("POST", f"{CORE}/configmaps", b"metadata: {name: half}\n", {"Content-Type": YAML, "Content-Length": "99"})

@@ -126,6 +126,7 @@ class Protocol(HttpToolsProtocol):
                 if offer:  # with this header, the parser would stop before the body
                     data = data[: offer.start()] + data[offer.end() :]
         self._head_bytes += len(data)
+        self.incomplete_size = -len(data)  # keeps uvicorn's own count at 0, since its limit is lower than Go's
         super().data_received(data)
         if self._head_bytes > HEAD_BYTES_MAX and not self.transport.is_closing():
             self.transport.write(HEAD_TOO_LARGE)
