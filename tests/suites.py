@@ -102,7 +102,7 @@ CHECKED_TESTS = ("tests/checked_build.py", *CORE_PROPERTIES)
 PROPERTY_SOURCE = re.compile(r"^\s*@(given|for_seeds)\(|\.TestCase\)?$|^\s*run_state_machine_as_test\(", re.MULTILINE)
 # But here hypothesis is itself under test, or the examples need Go or real servers.
 UNSEEDED_PATHS = ("tests/testing/", "tests/docs/", "tests/go/", "tests/server/", "tests/test_seeded.py", "tests/test_seeds.py")
-UNSEEDED_PATHS += ("tests/property/test_planted_holes.py",)  # it judges the fixed examples; other ones may miss a planted bug
+UNSEEDED_PATHS += ("tests/property/test_planted_holes.py",)  # it tests the fixed examples; new seeds may miss a planted bug
 # These need Go, the manual's tools, real servers, real clients or other simulators.
 LONG_PATHS = ("tests/go/", "tests/docs/", "tests/compat/", "tests/server/", "examples/", "bench/")
 # The tests of the servers that open no port.
