@@ -6,8 +6,10 @@ settings that decided the exit. They show after loading whether a setting has be
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import fields, is_dataclass, replace
 from hashlib import blake2b
+
+import numpy as np
 
 from kubesim.kubelet.models.contract import ContainerBehaviour, Model
 from kubesim.kubelet.models.default import DefaultModel, Latencies
@@ -24,10 +26,29 @@ def model_hash(model: Model) -> str:
     if type(model) is DefaultModel:
         settings: object = model.latencies  # its other attributes decide no exit
     else:
-        # The repr of a set or of an arbitrary object differs between processes.
-        attributes = getattr(model, "__dict__", {})
-        settings = {name: value for name, value in attributes.items() if isinstance(value, int | float | str | Latencies)}
+        settings = _comparable(getattr(model, "__dict__", {}))
     return blake2b(f"{type(model).__qualname__} {settings!r}".encode(), digest_size=8).hexdigest()
+
+
+def _comparable(value: object, parents: tuple[int, ...] = ()) -> object:
+    """Return the numbers and strings in a value, in a form whose ``repr`` is the same in each process. Other objects give None."""
+    if isinstance(value, int | float | str | Latencies):
+        return value
+    if id(value) in parents:
+        return None
+    parents = (*parents, id(value))
+    if isinstance(value, np.ndarray | np.generic):
+        value = np.ravel(value).tolist()
+    elif is_dataclass(value):
+        value = {field.name: getattr(value, field.name, None) for field in fields(value)}
+    if isinstance(value, dict):
+        items = ((_comparable(key), _comparable(each, parents)) for key, each in value.items())
+        return {key if isinstance(key, str) else repr(key): each for key, each in items if each not in (None, [], {})}
+    if isinstance(value, set | frozenset):
+        return sorted(repr(_comparable(each)) for each in value)
+    if isinstance(value, list | tuple):
+        return [_comparable(each, parents) for each in value]
+    return None
 
 
 def save_draws(agents: Iterable[NodeAgent]) -> Object:

@@ -1,7 +1,9 @@
 """A Pod's name, uid, run times and exit codes depend only on the seed and on which Pod it is. A running container keeps them."""
 
 import json
+from dataclasses import dataclass
 
+import numpy as np
 import pytest
 
 from kubesim import ApiError, Cluster
@@ -268,6 +270,42 @@ def test_another_model_decides_the_exits_of_loaded_containers(model, tmp_path):
     loaded = Cluster.load(tmp_path / "saved.json", model=model)
     assert len(running(loaded.run_for("1h"))) == 2
     assert not running(loaded.run_for("1h"))
+
+
+@dataclass
+class Minutes:
+    most: int
+
+
+class ListedRunTime(DefaultModel):
+    def __init__(self, table, read):
+        super().__init__()
+        self.table, self.read = table, read
+        self.cycle = [self]
+        self.cycle.append(self.cycle)
+
+    def run(self, stream, behaviour, container, restarts, stays):
+        return int(self.read(self.table)) * MINUTE - stream.below(MINUTE), 0
+
+
+@pytest.mark.parametrize(
+    ("table_of", "read"),
+    [
+        (lambda minutes: [minutes], max),
+        (lambda minutes: {minutes}, max),
+        (lambda minutes: np.array([minutes]), max),
+        (lambda minutes: {("default", "work"): [minutes]}, lambda table: table["default", "work"][0]),
+        (Minutes, lambda table: table.most),
+    ],
+    ids=["list", "set", "array", "dict", "dataclass"],
+)
+def test_the_content_of_a_models_table_decides_whether_saved_exits_hold(table_of, read, tmp_path):
+    cluster = with_job(2, {"model": ListedRunTime(table_of(10), read)}).run_for("1m")
+    cluster.save(tmp_path / "saved.json")
+    same, other = (Cluster.load(tmp_path / "saved.json", model=ListedRunTime(table_of(minutes), read), seed=7) for minutes in (10, 90))
+    names = running(cluster)
+    assert ends(same.run_for("1h"), names) == ends(cluster.run_for("1h"), names)
+    assert len(running(other.run_for("1h"))) == 2
 
 
 def test_the_values_of_a_behavior_go_on_under_another_seed(tmp_path):
