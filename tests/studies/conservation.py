@@ -4,6 +4,8 @@ from math import ceil, inf
 
 import pytest
 
+from kubesim._core.replay.feed import SETBACKS_MAX
+
 TOLERANCE = 0.02  # in a cluster, a Pod's start and end are reported a watch latency apart from when they happen
 
 
@@ -86,7 +88,9 @@ def check_accounts(results):
         offered = job["pods"] * (owed_until - job["arrival"] if job["duration"] is None else job["duration"])
         assert min(job["done_pod_seconds"], job["left_pod_seconds"]) >= -1e-9, job
         assert job["done_pod_seconds"] + job["left_pod_seconds"] == pytest.approx(offered, abs=1e-6), job
-        assert (job["outcome"] == "unfinished") == (job["ended"] is None), job
+        is_interrupted_too_often = job["outcome"] == "given up" and job["state"] in ("Pending", "Running")
+        assert not is_interrupted_too_often or job["attempts"] >= SETBACKS_MAX, job
+        assert (job["outcome"] == "unfinished" or is_interrupted_too_often) == (job["ended"] is None), job
         assert job["outcome"] != "finished" or job["duration"] is None or not job["left_pod_seconds"], job
         assert job["started"] is not None or not job["done_pod_seconds"], job
     assert jobs["outcome"].count("rejected") == results.metrics["jobs_rejected"]

@@ -4,6 +4,7 @@ import pytest
 
 import kubesim
 from kubesim import BatchQueue
+from tests.studies.conservation import check_accounts
 
 NODE = [{"cpu": 8, "memory": "64Gi"}]
 PAIR = [{"arrival": 0, "duration": 100, "cpu": 8}, {"arrival": 10, "duration": 20, "cpu": 8}]
@@ -63,6 +64,7 @@ def test_time_slices_that_save_nothing_end_with_a_warning(route, shape):
     with pytest.warns(kubesim.InputWarning, match="interrupted 1,000 times in a row without saving work"):
         results = kubesim.replay(jobs, NODE, queue=slices, keep_progress=False, **route)
     assert sorted(results.jobs["state"]) == ["Completed", "Pending"]
+    check_accounts(results)
     saving = kubesim.replay(jobs, NODE, queue=slices, keep_progress=False, checkpoint="5s", **route)
     assert saving.jobs["state"] == ["Completed", "Completed"]
 

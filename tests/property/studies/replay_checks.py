@@ -11,6 +11,7 @@ import pytest
 
 import kubesim
 from kubesim import Allocator, BatchQueue
+from kubesim._core.replay.feed import SETBACKS_MAX
 from tests.property.studies.replay_cases import FPGA, by_neighbours, by_owner
 from tests.studies.conservation import TOLERANCE, check_accounts, check_time_is_conserved
 from tests.studies.modes import assert_equal_results, assert_equal_tables, general_loop
@@ -181,6 +182,8 @@ def check_jobs_end(jobs, case, warnings):
     rows = {row["name"]: row for row in case.jobs}
     for job in jobs:
         row = rows[job["name"]]
+        if options.get("keep_progress") is False and job["outcome"] == "given up" and job["suspensions"] >= SETBACKS_MAX:
+            continue  # its time slices end before its next checkpoint
         if job["ended"] is None and job["pods"] == 1 and not row.get("after") and not row.get("node_selector"):
             assert not any(_fits(row, node) for node in case.nodes), f"a job that fits never ends: {job}"
 
