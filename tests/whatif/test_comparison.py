@@ -103,7 +103,8 @@ def test_the_sentence_the_json_and_the_exit_status_agree(objects, new, question,
     for each in answer.get("scenarios", [answer]):
         assert not any(map(each.get, ("blocked", "terminating", "returned", "pending", "degraded", "unplaceable"))) or status
     if question[0] == "capacity":
-        assert status == (answer["fits"] < answer["required"])
+        stops_rollout = bool(answer["running"]) and any(each["kind"] == "pending" and each["harmful"] for each in answer["findings"])
+        assert status == (answer["fits"] < answer["required"] or stops_rollout)
 
 
 def runs_completely(cluster):
@@ -147,6 +148,14 @@ def test_a_plan_costs_what_the_cheapest_set_of_nodes_that_runs_everything_does(o
     choices = [(kept, 0) for size in (1, 2, 3) for kept in combinations("abc", size)] + [("abc", 1), ("abc", 2)]
     cheapest = next((len(kept) + added for kept, added in choices if runs_on(kept, added)), None)
     assert answer.harmful if cheapest is None else (answer.harmful, answer.cost) == (False, cheapest)
+
+
+def test_room_for_the_further_replicas_is_not_enough_if_the_running_ones_grow():
+    cluster = load(namespace(), *map(node, "abc"), *daemons("abc", "400m"), *app("web", "ab", spec("1")))
+    answer = whatif.capacity(cluster, manifest("web", 4, spec("2")))
+    assert (answer.fits, answer.required, answer.harmful) == (3, 2, True)
+    cluster.apply(manifest("web", 4, spec("2")))
+    assert not runs_completely(cluster)
 
 
 def test_a_daemon_that_a_replacement_displaces_is_harm():
