@@ -9,8 +9,6 @@ from collections.abc import Iterable
 from dataclasses import fields, is_dataclass, replace
 from hashlib import blake2b
 
-import numpy as np
-
 from kubesim.kubelet.models.contract import ContainerBehaviour, Model
 from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
@@ -37,9 +35,9 @@ def _comparable(value: object, parents: tuple[int, ...] = ()) -> object:
     if id(value) in parents:
         return None
     parents = (*parents, id(value))
-    if isinstance(value, np.ndarray | np.generic):
-        value = np.ravel(value).tolist()
-    elif is_dataclass(value):
+    if to_list := getattr(type(value), "tolist", None):  # an array, or one of numpy's numbers
+        return _comparable(to_list(value), parents)
+    if is_dataclass(value):
         value = {field.name: getattr(value, field.name, None) for field in fields(value)}
     if isinstance(value, dict):
         items = ((_comparable(key), _comparable(each, parents)) for key, each in value.items())
