@@ -36,8 +36,8 @@ def _comparable(value: object, parents: tuple[int, ...] = ()) -> object:
         return None
     parents = (*parents, id(value))
     if to_list := getattr(type(value), "tolist", None):  # an array, or one of numpy's numbers
-        return _comparable(to_list(value), parents)
-    if is_dataclass(value):
+        value = to_list(value)
+    elif is_dataclass(value):
         value = {field.name: getattr(value, field.name, None) for field in fields(value)}
     if isinstance(value, dict):
         items = ((_comparable(key), _comparable(each, parents)) for key, each in value.items())
@@ -46,7 +46,7 @@ def _comparable(value: object, parents: tuple[int, ...] = ()) -> object:
         return sorted(repr(_comparable(each)) for each in value)
     if isinstance(value, list | tuple):
         return [_comparable(each, parents) for each in value]
-    return None
+    return value if isinstance(value, int | float) else None
 
 
 def save_draws(agents: Iterable[NodeAgent]) -> Object:
